@@ -5,7 +5,7 @@ A group bears 20 messages and edits in any 60 seconds: its bucket has 8 calls an
 call a second.
 
 All chats together bear ``calls_per_second``. An eighth of these calls is kept for reveals and new
-boards. Morning messages leave three eighths free, so that no game waits for them.
+boards. Morning messages leave a quarter free, so that answers go before them.
 
 Nobody knows when Telegram receives a call, only that it is before the answer. So a call counts
 until a second after its answer. Then no second at Telegram has too many calls, however long some of
@@ -28,7 +28,7 @@ _GROUP_CALLS: Final = 8
 _KEPT_CALLS: Final = 2
 _PRIVATE_INTERVAL_MS: Final = 1_000
 _SPARED_SHARE: Final = 1 / 8
-_SPARED_SHARE_OF_NEWS: Final = 3 / 8
+_SPARED_SHARE_OF_NEWS: Final = 1 / 4
 _SHARING_MS: Final = 500
 """While many people guess, their answers share a call each half second, which spares the bucket."""
 _REFUSED_CHATS: Final = 3

@@ -80,11 +80,11 @@ async def test_reveals_go_before_answers_when_many_chats_wait(redis: Redis) -> N
 
 async def test_answers_go_before_morning_messages(redis: Redis) -> None:
     limits = CallLimits(redis, 28)
-    for number in range(17):
+    for number in range(21):
         await limits.reserve_call(group(number), goes_first=False, can_wait=True)
     late_news = limits.reserve_call(group(50), goes_first=False, can_wait=True)
     news = asyncio.create_task(late_news)
-    for number in range(100, 106):
+    for number in range(100, 103):
         await limits.reserve_call(group(number), goes_first=False)
     assert not news.done()
     assert await news == 0
