@@ -7,23 +7,24 @@ import random
 import signal
 import sqlite3
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, contextmanager
 from typing import Any, Final, TypeVar
 
 import asyncpg
 import structlog
 import uvloop
-from redis.asyncio import Redis
 from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
 from redis.exceptions import AuthenticationError, RedisError
 from sqlalchemy.exc import SQLAlchemyError
 
 from bot.errors import ProgramError
+from bot.queues import adopt_partition_count, build_guess_queues, build_message_queues
 from bot.settings import Settings
 from bot.valkey import EmbeddedValkey, make_data_dir
-from engine.ids import JOB, MESSAGE, IdMinter
-from engine.lanes import Lanes, SharedRedis
+from engine.ids import IdMinter
+from engine.lanes import SharedRedis
+from engine.lanes.cluster import ClusterRedis, list_nodes
 from engine.service.metrics import Metrics
 from engine.service.services import QueueClock, Services, is_set_within, lease_node
 from engine.store.database import Database, find_database_error
@@ -67,14 +68,20 @@ async def watch_server(server: EmbeddedValkey | None, stop: asyncio.Event) -> No
 
 
 @asynccontextmanager
-async def open_redis(url: str) -> AsyncIterator[Redis]:
+async def open_redis(url: str) -> AsyncIterator[SharedRedis]:
     """Open a client that answers bytes. A ``ProgramError`` says why that is impossible."""
-    client = SharedRedis.from_url(
+    client: Any = SharedRedis.from_url(
         url, retry=Retry(NoBackoff(), 0), socket_timeout=10, client_name="codemojex"
     )
-    async with client:
+    async with client, AsyncExitStack() as stack:
         try:
             server = await client.info()
+            if server["cluster_enabled"]:
+                if url.startswith("unix:"):
+                    raise ProgramError("REDIS_URL leads to a cluster; name a node by HOST:PORT")
+                nodes = await list_nodes(client)
+                client = await stack.enter_async_context(ClusterRedis(client, nodes))
+                server = await client.info()
         except (RedisError, OSError) as error:
             remedy = "start it, or correct REDIS_URL"
             if isinstance(error, AuthenticationError) or "authenticated" in str(error):
@@ -89,8 +96,6 @@ def _check_redis(server: dict[str, Any]) -> None:
     version = str(server["redis_version"])
     if "valkey_version" not in server and int(version.partition(".")[0]) < 7:
         raise ProgramError(f"Redis {version} is too old; upgrade it to 7 or newer, or to Valkey")
-    if server["cluster_enabled"]:
-        raise ProgramError("REDIS_URL leads to a cluster; name a server outside of clusters")
     if server["role"] != "master":
         raise ProgramError("REDIS_URL leads to a replica, which takes no guesses; name its primary")
     if may_lose_guesses(server):
@@ -102,9 +107,10 @@ def may_lose_guesses(server: dict[str, Any]) -> bool:
     return server["maxmemory_policy"] != "noeviction" or not server["aof_enabled"]
 
 
-async def check_replicas(redis: Redis, needed: int) -> None:
+async def check_replicas(redis: SharedRedis, needed: int) -> None:
     """Refuse to start with fewer replicas than each guess needs: none would be accepted."""
-    found = (await redis.info("replication"))["connected_slaves"]
+    primaries = await redis.describe_primaries()
+    found = min(server["connected_slaves"] for server in primaries.values())
     if found < needed:
         raise ProgramError(
             f"CODEMOJEX_REDIS_REPLICAS is {needed}, but Redis has {found} replicas; connect more, "
@@ -178,22 +184,16 @@ async def open_services(
     async with (
         open_redis(redis_url) as redis,
         open_database(settings, database_url, is_migrating=is_migrating) as database,
+        aclosing(build_guess_queues(redis, settings, settings.partitions)) as guesses,
+        aclosing(build_message_queues(redis, settings.partitions)) as messages,
     ):
-        guesses = Lanes(
-            redis,
-            "cm",
-            job_kind=JOB,
-            ceiling=settings.room_ceiling,
-            cap=settings.room_cap,
-            lane_cap=settings.player_cap,
-            replicas=settings.redis_replicas,
-        )
+        await adopt_partition_count(redis, settings)
         services = Services(
             database=database,
             redis=redis,
             guesses=guesses,
-            messages=Lanes(redis, "cm.notify", job_kind=MESSAGE, max_attempts=None, ceiling=1),
-            clock=QueueClock(guesses),
+            messages=messages,
+            clock=QueueClock(guesses.queues[0]),
             ids=IdMinter(await lease_node(redis, roles)),
             rng_for=rng_for,
             metrics=Metrics(),

@@ -81,6 +81,7 @@ class Settings(BaseSettings):
     public_url: Annotated[str, AfterValidator(_check_public_url)] | None = None
     listen: Annotated[str, AfterValidator(_check_listen)] | None = None
     redis_replicas: Annotated[int, Field(ge=0, le=10)] = 0
+    partitions: Annotated[int, Field(ge=1, le=64)] = 1
     room_ceiling: Annotated[int, Field(ge=1, le=1_000)] = 8
     room_cap: Annotated[int, Field(ge=1, le=1_000_000)] = 5_000
     player_cap: Annotated[int, Field(ge=1, le=1_000_000)] = 50

@@ -37,14 +37,14 @@ def drain(
 
     async def describe(services: Services) -> str:
         title = format_title((await get_room(services, id_)).title)
-        jobs = await services.guesses.browse(State.WAITING, id_, 100_000)
+        jobs = await services.guesses.of(id_).browse(State.WAITING, id_, 100_000)
         players = Counter(f"{job.lane} {GuessPayload.decode(job.payload).name}" for job in jobs)
         lines = [f"{count:>7,}  {name}" for name, count in players.most_common(10)]
         lines.append(f"{len(jobs):,} guesses wait in {title}.")
         return "\n".join(lines)
 
     async def delete(services: Services) -> int:
-        return await services.guesses.drain(id_, player)
+        return await services.guesses.of(id_).drain(id_, player)
 
     if not yes:
         typer.echo(run_on_servers(describe))
@@ -82,7 +82,9 @@ def dead(
 
 
 async def _read_dead(services: Services) -> list[dict[str, Any]]:
-    records = await services.guesses.browse(State.DEAD)
+    records = []
+    for lanes in services.guesses.queues:
+        records += await lanes.browse(State.DEAD)
     async with services.database.reading() as sql:
         rooms = await get_rooms(sql, {RoomId(record.group) for record in records})
     now_ms = services.clock.now_ms()

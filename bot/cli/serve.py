@@ -178,5 +178,5 @@ def _add_receivers(
         return
     lock = None
     if settings.redis_url:  # without it no other process shares the server, nor polls
-        lock = services.redis.lock("codemojex:polling", timeout=LOCK_S)
+        lock = services.redis.lock("{codemojex}:polling", timeout=LOCK_S)
     parts.poller = Poller(telegram, Inbox(services.redis, processor, settings.redis_replicas), lock)

@@ -103,12 +103,12 @@ async def find_commented_post(redis: Redis, place: Place) -> int | None:
 
 
 def _name_comments_key(place: Place) -> str:
-    return f"codemojex:comments:{place.chat_ref}:{place.thread}"
+    return f"{{codemojex}}:comments:{place.chat_ref}:{place.thread}"
 
 
 def _name_messages_key(place: Place) -> str:
-    return f"codemojex:newest:{place.chat_ref}:{place.thread}"
+    return f"{{codemojex}}:newest:{place.chat_ref}:{place.thread}"
 
 
 def _name_board_key(place: Place) -> str:
-    return f"codemojex:board:{place.chat_ref}:{place.thread}"
+    return f"{{codemojex}}:board:{place.chat_ref}:{place.thread}"

@@ -116,7 +116,7 @@ class Drafts:
 
 
 def _draft_key(round_id: RoundId, press: Press) -> str:
-    return f"codemojex:draft:{round_id}:{press.account_ref}"
+    return f"{{codemojex}}:draft:{round_id}:{press.account_ref}"
 
 
 def _change_codes(round_: Round, draft: Draft, key: str | None) -> tuple[str, ...]:

@@ -10,12 +10,11 @@ from functools import partial
 from typing import Any, Final
 
 import structlog
-from redis.asyncio import Redis
 from redis.exceptions import RedisError
 
 from bot.telegram.api import pause_s
 from bot.telegram.updates import Json, UpdateProcessor
-from engine.lanes import Batcher, ReplicationError
+from engine.lanes import Batcher, SharedRedis
 
 _KEY: Final = "codemojex:updates"
 
@@ -42,8 +41,8 @@ class Inbox:
     ``replicas`` is how many replicas of Redis must have an update before Telegram forgets it.
     """
 
-    def __init__(self, redis: Redis, processor: UpdateProcessor, replicas: int) -> None:
-        self._redis = redis
+    def __init__(self, redis: SharedRedis, processor: UpdateProcessor, replicas: int) -> None:
+        self._redis = redis.for_tag(_KEY)  # a key without braces is its own hash tag
         self._processor = processor
         self._replicas = replicas
         self._slots = asyncio.Semaphore(100)
@@ -124,15 +123,13 @@ class Inbox:
         del self._pending[pending.field]
 
     async def _save(self, unsaved: Sequence[_Pending]) -> None:
+        fields: list[str | bytes] = []
         for each in unsaved:
             each.may_be_saved = True
-        async with self._redis.pipeline(transaction=False) as commands:
-            commands.hset(_KEY, mapping={each.field: json.dumps(each.update) for each in unsaved})
-            commands.expire(_KEY, 86_400)  # as long as Telegram keeps updates
-            commands.execute_command("WAIT", self._replicas, 1_000)
-            *_, copies = await commands.execute()
-        if copies < self._replicas:
-            raise ReplicationError(copies, self._replicas)
+            fields += [each.field, json.dumps(each.update)]
+        save = ("HSET", _KEY, *fields)
+        expire = ("EXPIRE", _KEY, 86_400)  # as long as Telegram keeps updates
+        await self._redis.server.run_replicated(self._replicas, save, expire)
 
     async def _delete_with_retries(self, field: bytes) -> None:
         for failures in itertools.count(1):

@@ -193,4 +193,4 @@ def _find_interval_ms(place: Place) -> int:
 
 
 def _name_key(name: str) -> str:
-    return f"codemojex:limits:{name}"
+    return f"{{codemojex}}:limits:{name}"

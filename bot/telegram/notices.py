@@ -17,7 +17,7 @@ from bot.telegram.boards import forget_message
 from engine.game.model import Place
 from engine.service.services import Services, repeat
 
-NOTICES: Final = "codemojex:notices"
+NOTICES: Final = "{codemojex}:notices"
 """A sorted set of messages by when to delete them."""
 _SHOWN_MS: Final = 60_000
 _PAGE: Final = 20

@@ -113,4 +113,4 @@ def _fits(toast: str) -> bool:
 
 
 def _missed_key(press: Press) -> str:
-    return f"codemojex:missed:{press.account_ref}"
+    return f"{{codemojex}}:missed:{press.account_ref}"

@@ -123,7 +123,7 @@ class ChatSession:
         is_paused = round_ is not None and round_.deadline_ms is None
         guesses = 0
         if self._room is not None and not is_paused:  # a pause keeps guesses waiting
-            guesses = (await self._services.guesses.depth(self._room)).total
+            guesses = (await self._services.guesses.of(self._room).depth(self._room)).total
         async with self._services.database.reading() as sql:
             message_since_ms = await oldest_message_ms(sql)
         is_round_due = round_ is not None and self.time_left_ms() == 0

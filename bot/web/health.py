@@ -11,13 +11,11 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from bot.web.webhook import Webhook
-from engine.lanes import ReplicationError
 from engine.service.services import Services, describe_error
 
 STALE_MS: Final = 60_000
 """Longer than a long poll, a worker's wait for work, and a pause between attempts."""
 _ANSWER_S: Final = 2
-_REPLICATION_MS: Final = 1_000
 
 LastActivity = Callable[[], Mapping[str, int | None]]
 """When each part of a process last worked, by its monotonic clock; None if it has not yet."""
@@ -73,12 +71,8 @@ class Health:
         return faults
 
     async def _write_to_redis(self) -> None:
-        async with self.services.redis.pipeline(transaction=False) as commands:
-            commands.set("codemojex:tried", 1)
-            commands.execute_command("WAIT", self.replicas, _REPLICATION_MS)
-            _, copies = await commands.execute()
-        if copies < self.replicas:
-            raise ReplicationError(copies, self.replicas)
+        for tag, client in self.services.redis.clients.items():
+            await client.server.run_replicated(self.replicas, ("SET", f"{{{tag}}}:tried", 1))
 
 
 async def find_fault(request: Awaitable[object]) -> str | None:

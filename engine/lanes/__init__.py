@@ -15,6 +15,7 @@ from engine.lanes.jobs import (
     Submission,
 )
 from engine.lanes.lanes import Lanes
+from engine.lanes.partitions import Partitions
 from engine.lanes.server import SharedRedis
 from engine.lanes.worker import Worker, WorkerOptions
 
@@ -25,6 +26,7 @@ __all__ = [
     "GroupStats",
     "Job",
     "Lanes",
+    "Partitions",
     "QueueFull",
     "Record",
     "ReplicationError",

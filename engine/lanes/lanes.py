@@ -6,7 +6,6 @@ from itertools import compress
 from typing import Any, Final, TypeVar
 
 from redis.asyncio import Redis
-from redis.asyncio.cluster import RedisCluster
 
 from engine import ids
 from engine.lanes.batcher import Batcher
@@ -18,7 +17,6 @@ from engine.lanes.jobs import (
     Job,
     QueueFull,
     Record,
-    ReplicationError,
     Settlement,
     State,
     Stats,
@@ -33,7 +31,6 @@ _JOBS_A_SCRIPT: Final = 1_000
 """The server answers no other client while a script runs, and Lua takes some thousand arguments."""
 _PARK_MS: Final = 1_000
 """The longest `Lanes.wait`: a delay that is set meanwhile wakes no worker."""
-_REPLICAS_MS: Final = 1_000
 _NO_CAP: Final = 999_999_999
 _MOST_ATTEMPTS: Final = 999
 _LONGEST_DEDUP: Final = 400
@@ -60,7 +57,7 @@ class Lanes:
 
     def __init__(
         self,
-        redis: Redis | RedisCluster,
+        redis: Redis,
         queue: str,
         *,
         job_kind: str,
@@ -70,7 +67,7 @@ class Lanes:
         lane_cap: int | None = None,
         replicas: int = 0,
     ) -> None:
-        if redis.get_encoder().decode_responses:
+        if redis.connection_pool.connection_kwargs.get("decode_responses"):
             raise ValueError(
                 "open the Redis client with decode_responses=False: payloads are bytes"
             )
@@ -79,7 +76,7 @@ class Lanes:
         _check_range("cap", cap, 0)
         _check_range("lane_cap", lane_cap, 0)
         self._base = f"emq:{{{queue}}}:"
-        self._server = Server(redis, self._base)
+        self._server = Server(redis)
         self._job_kind = job_kind
         self._max_attempts = max_attempts or 0
         self.ceiling: Final = ceiling
@@ -152,14 +149,8 @@ class Lanes:
     async def _admit(self, jobs: list[Command]) -> list[Any]:
         words = [word for column in zip(*jobs, strict=True) for word in column]
         command = self._build_call("enqueue", self._cap, self._lane_cap, *words)
-        if not self._replicas:
-            (replies,) = await self._server.run(command)
-            return list(replies)
-        # The script writes the clock also for duplicates, so their originals have arrived, too.
-        wait = ("WAIT", self._replicas, _REPLICAS_MS)
-        replies, replicas = await self._server.run(command, wait)
-        if replicas < self._replicas:
-            raise ReplicationError(replicas, self._replicas)
+        # The script writes the clock also for duplicates, so their originals are replicated, too.
+        (replies,) = await self._server.run_replicated(self._replicas, command)
         return list(replies)
 
     # Workers
@@ -186,6 +177,10 @@ class Lanes:
             found = [pair for pair in zip(leases, stored, strict=True) if pair[1] is not None]
             if found or not leases:
                 return [parse_job(lease, job, now_us) for lease, job in found]
+
+    async def weigh(self) -> int:
+        """Return the weight of the groups that can be served, or 0 if a claim is useless now."""
+        return int(await self._run("weigh"))
 
     async def wait(self, timeout_ms: int) -> None:
         """Return once there may be jobs to claim, after a second at the latest."""
@@ -276,6 +271,11 @@ class Lanes:
     async def resume_queue(self) -> None:
         """End the pause of the whole queue; paused groups stay paused."""
         await self._run("resume_queue")
+
+    async def reset_levers(self) -> None:
+        """Delete the ceilings, weights, caps and pauses of all groups. No job may wait."""
+        keys = [self._base + lever for lever in ("glimit", "gweight", "gcap", "paused")]
+        await self._server.run(("DEL", *keys))
 
     # Operators
 

@@ -7,8 +7,7 @@ have run. It also borrows a connection for each command, which costs more than t
 import asyncio
 import hashlib
 import re
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Sequence
 from functools import cache
 from importlib.resources import files
 from itertools import islice
@@ -16,22 +15,23 @@ from typing import Any, Final
 
 import hiredis
 from redis.asyncio import Redis
-from redis.asyncio.cluster import RedisCluster
 from redis.exceptions import ConnectionError as RedisConnectionError
 from redis.exceptions import (
     MovedError,
     NoScriptError,
     ReadOnlyError,
-    RedisClusterException,
-    RedisError,
     ResponseError,
 )
 from redis.exceptions import TimeoutError as RedisTimeoutError
 
 from engine.lanes.batcher import Batcher
+from engine.lanes.jobs import ReplicationError
 
 Command = tuple[str | bytes | int, ...]
 
+COMMON_TAG: Final = "codemojex"
+"""Keys outside of the queues begin with ``{codemojex}:``, so a cluster keeps them on one node."""
+_REPLICAS_MS: Final = 1_000
 _BLOCKING: Final = ("BLPOP", "WAIT")
 _REQUESTS_AT_ONCE: Final = 1_000
 # Answers of a server that did not run the command: it was restarted, or is no longer primary.
@@ -63,28 +63,37 @@ class SharedRedis(Redis):
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
-        self._server = Server(self, "")
+        self.server = Server(self)
+        self.clients: dict[str, SharedRedis] = {COMMON_TAG: self}
+        """The clients that `for_tag` has returned, by a hash tag that each of them serves."""
+
+    def for_tag(self, tag: str) -> "SharedRedis":  # noqa: ARG002 - only a cluster needs it
+        """Return the client for keys with this hash tag. A single server has all keys."""
+        return self
+
+    async def describe_primaries(self) -> dict[str, dict[str, Any]]:
+        """Return the INFO of each server that has some of our keys, by the id of its run."""
+        servers = await asyncio.gather(*(client.info() for client in self.clients.values()))
+        return {str(server["run_id"]): server for server in servers}
 
     async def execute_command(self, *words: Any, **options: Any) -> Any:
         """Run a command once, and parse its reply as redis-py does."""
         name = words[0]
-        (reply,) = await self._server.run((*name.split(), *words[1:]))
+        (reply,) = await self.server.run((*name.split(), *words[1:]))
         parse = self.response_callbacks.get(name)
         options.pop("keys", None)  # meant for redis-py's cache
         return reply if parse is None else parse(reply, **options)
 
 
 class Server:
-    """The server that has the keys beginning with ``base``: a single one, or a node of a cluster.
+    """The primary that a client leads to: a single server, or a node of a cluster.
 
     The tasks share a connection. Blocking commands borrow another from the client's pool.
     """
 
-    def __init__(self, redis: Redis | RedisCluster, base: str) -> None:
+    def __init__(self, redis: Redis) -> None:
         # redis-py leaves much of what is used here untyped.
         self._redis: Any = redis
-        self._is_cluster = isinstance(redis, RedisCluster)
-        self._base = base
         self._shared: Any = None
         self._timeout_s: float | None = None
         self._run_together = Batcher(self._exchange_shared, _REQUESTS_AT_ONCE)
@@ -102,17 +111,20 @@ class Server:
                 raise reply
         return replies
 
+    async def run_replicated(self, replicas: int, *commands: Command) -> list[Any]:
+        """Run commands, and raise `ReplicationError` unless so many replicas have their effect."""
+        if not replicas:
+            return await self.run(*commands)
+        *replies, copies = await self.run(*commands, ("WAIT", replicas, _REPLICAS_MS))
+        if copies < replicas:
+            raise ReplicationError(copies, replicas)
+        return replies
+
     async def _send_refused_again(
         self, commands: Sequence[Command], replies: list[Any]
     ) -> list[Any]:
-        for reply in replies:
-            if self._is_cluster and isinstance(reply, MovedError):
-                # Only the two nodes are sure to know who has the queue now.
-                await self._redis.nodes_manager.move_slot(reply)
-                break
-            if isinstance(reply, (MovedError, ReadOnlyError)):
-                await self._leave_primary()
-                break
+        if any(isinstance(reply, (MovedError, ReadOnlyError)) for reply in replies):
+            await self._leave_primary()
         refused = [
             number
             for number, reply in enumerate(replies)
@@ -125,10 +137,14 @@ class Server:
         return replies
 
     async def _send(self, commands: Sequence[Command]) -> list[Any]:
-        if not self._is_cluster and commands[-1][0] not in _BLOCKING:
+        if commands[-1][0] not in _BLOCKING:
             return await self._run_together(commands)
-        async with self._borrow_connection() as connection:
+        pool = self._redis.connection_pool
+        connection = await pool.get_connection()
+        try:
             return await self._exchange(connection, commands)
+        finally:
+            await pool.release(connection)
 
     async def _exchange_shared(self, requests: list[Sequence[Command]]) -> list[list[Any]]:
         """Run the commands of several tasks over the shared connection."""
@@ -149,33 +165,6 @@ class Server:
             await self._leave_primary()
             raise RedisTimeoutError(f"Redis did not answer within {self._timeout_s} s") from None
         return [list(islice(replies, len(request))) for request in requests]
-
-    @asynccontextmanager
-    async def _borrow_connection(self) -> AsyncIterator[Any]:
-        if not self._is_cluster:
-            pool = self._redis.connection_pool
-            connection = await pool.get_connection()
-            try:
-                yield connection
-            finally:
-                await pool.release(connection)
-            return
-        node = await self._find_node()
-        connection = node.acquire_connection()
-        try:
-            if connection.is_connected and await connection.can_read():
-                await connection.disconnect()  # the node closed it while it was idle
-            await connection.connect()
-            yield connection
-        finally:
-            node.release(connection)
-
-    async def _find_node(self) -> Any:
-        try:
-            await self._redis.initialize()
-            return self._redis.get_node_from_key(self._base)
-        except RedisClusterException as error:
-            raise RedisConnectionError(f"no node of the cluster has the queue ({error})") from error
 
     async def _exchange(self, connection: Any, commands: Sequence[Command]) -> list[Any]:
         """Send commands and read their replies, which may be errors."""
@@ -201,10 +190,6 @@ class Server:
 
     async def _leave_primary(self) -> None:
         """Close the client's connections. New connections lead to the present primary."""
-        if self._is_cluster:
-            with suppress(RedisError, RedisClusterException):  # the next call asks again
-                await self._redis.nodes_manager.initialize()
-            return
         pool = self._redis.connection_pool
         await pool.disconnect(inuse_connections=False)
         await pool.update_active_connections_for_reconnect()

@@ -13,8 +13,9 @@ from redis.exceptions import RedisError
 
 from engine.lanes.jobs import Job
 from engine.lanes.lanes import Lanes
+from engine.lanes.partitions import Partitions
 
-_LONGEST_BACKOFF_S: Final = 5.0
+_LONGEST_BACKOFF_S: Final = 2.0
 _FAREWELL_S: Final = 0.9
 """How long a stop waits for the server, twice at most."""
 
@@ -88,7 +89,7 @@ class Worker:
 
     def __init__(
         self,
-        lanes: Lanes,
+        lanes: Lanes | Partitions,
         handle: Callable[[list[Job]], Awaitable[None]],
         options: WorkerOptions,
         *,

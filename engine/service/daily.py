@@ -147,7 +147,7 @@ async def _find_refusal(services: Services, room: Room, running: Round | None) -
     if refusal is not None:
         return refusal
     is_ordinary = running is not None and running.day is None
-    if is_ordinary and (await services.guesses.depth(room.id)).total:
+    if is_ordinary and (await services.guesses.of(room.id).depth(room.id)).total:
         return Refusal(Reason.STILL_SCORING)
     return None
 

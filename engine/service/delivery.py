@@ -119,7 +119,7 @@ async def deliver(services: Services, messenger: Messenger, jobs: Sequence[Job])
             messages = topic
             if reason:
                 _log.info("postponed", chat=chat, delay_ms=delay_ms, reason=reason)
-            await services.messages.hold(chat, delay_ms)
+            await services.messages.of(chat).hold(chat, delay_ms)
             await services.messages.release(jobs)
         case ChatMoved(chat_ref):
             messages = topic

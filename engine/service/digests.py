@@ -40,7 +40,7 @@ A chat that can take no message yet doesn't count. Otherwise a few busy groups w
 digests.
 """
 _NAMED_PLAYERS: Final = 20
-_TURN: Final = "codemojex:digests"
+_TURN: Final = "{codemojex}:digests"
 
 _log = structlog.get_logger(__name__)
 
@@ -69,7 +69,7 @@ async def write_due_digests(services: Services) -> None:
         return
     async with services.database.reading() as sql:
         due = await find_due_chats(sql, services.clock.now_ms(), _WRITTEN_AT_ONCE)
-    if not due or await services.messages.count_busy_groups() > _MOST_WAITING_CHATS:
+    if not due or await _count_waiting_chats(services) > _MOST_WAITING_CHATS:
         return
     for chat in due:
         try:
@@ -80,6 +80,10 @@ async def write_due_digests(services: Services) -> None:
             _log.exception("digest_failed", chat=chat)
             async with services.database.transaction() as sql:  # the next chats must not wait
                 await take_due_digest(sql, chat, services.clock.now_ms())
+
+
+async def _count_waiting_chats(services: Services) -> int:
+    return sum([await lanes.count_busy_groups() for lanes in services.messages.queues])
 
 
 async def write_digest(services: Services, chat: ChatId) -> None:

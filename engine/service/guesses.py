@@ -189,14 +189,14 @@ class GuessIntake:
         repetition = name_repetition(request.source)
         if player is None:
             # A guess that is delivered again must not bring back a player who was deleted.
-            if await self._services.guesses.knows(room.id, repetition):
+            if await self._services.guesses.of(room.id).knows(room.id, repetition):
                 return Outcome.REPEATED
             async with self._services.database.autocommit() as sql:
                 player = await save_player(sql, account, self._services.ids.mint)
         job_id = self._services.ids.mint(JOB)
         job = GuessPayload(round_.id, guess.codes, request.source, account.name, request.language)
         try:
-            admission = await self._services.guesses.enqueue(
+            admission = await self._services.guesses.of(room.id).enqueue(
                 room.id, job_id, job.encode(), lane=player, dedup=repetition
             )
         except QueueFull as full:
@@ -208,7 +208,7 @@ class GuessIntake:
         """Whether this request was admitted before. It may have been scored since."""
         room = context.room
         source = context.request.source
-        if room is not None and await self._services.guesses.knows(
+        if room is not None and await self._services.guesses.of(room.id).knows(
             room.id, name_repetition(source)
         ):
             return True
@@ -247,7 +247,7 @@ class GuessIntake:
             silence_ms = min(max(refusal.eta_ms, _SHORTEST_SILENCE_MS), _LONGEST_SILENCE_MS)
         else:
             return True
-        name = f"codemojex:refused:{key}"
+        name = f"{{codemojex}}:refused:{key}"
         return bool(await self._services.redis.set(name, 1, nx=True, px=silence_ms))
 
     async def _read_contexts(self, requests: Sequence[Request]) -> list[GuessContext]:

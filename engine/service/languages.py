@@ -18,7 +18,7 @@ from engine.store.rooms import (
 )
 from engine.store.statements import Connection
 
-_CHOSEN: Final = "codemojex:languages"
+_CHOSEN: Final = "{codemojex}:languages"
 
 
 async def choose_language(services: Services, request: Request, language: str) -> Outcome:

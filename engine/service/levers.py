@@ -18,7 +18,7 @@ async def sync_levers(services: Services, room_id: RoomId) -> None:
     applied = None
     room = await _read_room(services, room_id)
     while room is not None and room != applied:
-        await _apply_levers(services.guesses, room)
+        await _apply_levers(services.guesses.of(room.id), room)
         applied = room
         room = await _read_room(services, room_id)
 

@@ -23,8 +23,8 @@ COMMAND_RETENTION_MS: Final = 48 * 3_600_000
 _CLOCK_S: Final = 1
 _SWEEP_S: Final = 5
 _PAGE: Final = 1_000
-LEVERS_SYNCED: Final = "codemojex:synced"
-"""The id of the server's run that has all levers. After a restart some may be lost."""
+LEVERS_SYNCED: Final = "{codemojex}:synced"
+"""The ids of the servers' runs that have all levers. After a restart some may be lost."""
 
 
 class Maintenance:
@@ -58,8 +58,9 @@ class Maintenance:
     async def restore_messages_and_levers(self) -> None:
         """Give a restarted Redis what it may have lost: messages, levers, pauses and languages."""
         services = self._services
-        run = str((await services.redis.info("server"))["run_id"]).encode()
-        if await services.redis.get(LEVERS_SYNCED) == run:
+        run_ids = sorted(await services.redis.describe_primaries())
+        runs = " ".join(run_ids).encode()
+        if await services.redis.get(LEVERS_SYNCED) == runs:
             return
         self._last_message = ""
         await self.enqueue_unsent_messages()
@@ -73,7 +74,7 @@ class Maintenance:
                 return
             await sync_levers(services, room_id)
         await restore_chosen_languages(services)
-        await services.redis.set(LEVERS_SYNCED, run)
+        await services.redis.set(LEVERS_SYNCED, runs)
 
     async def enqueue_unsent_messages(self) -> None:
         """Enqueue a page of messages that a killed process left in the outbox.

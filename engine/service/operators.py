@@ -80,7 +80,8 @@ async def set_global_pause(services: Services, *, is_paused: bool) -> None:
 async def sync_global_pause(services: Services) -> None:
     async with services.database.reading() as sql:
         is_paused = await is_globally_paused(sql)
-    if is_paused:
-        await services.guesses.pause_queue()
-    else:
-        await services.guesses.resume_queue()
+    for lanes in services.guesses.queues:
+        if is_paused:
+            await lanes.pause_queue()
+        else:
+            await lanes.resume_queue()

@@ -48,7 +48,7 @@ async def enqueue_messages(services: Services, messages: Sequence[OutgoingMessag
     try:
         await services.messages.enqueue_many(submissions)
         for chat in hurried:
-            await services.messages.hurry(chat)
+            await services.messages.of(chat).hurry(chat)
     except (RedisError, OSError) as error:
         _log.warning("hand_over_failed", count=len(messages), error=describe_error(error))
 

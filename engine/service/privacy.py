@@ -66,12 +66,13 @@ async def accept_deletion(
 
 async def _delete_keys(services: Services, account: Account) -> None:
     """Delete the player's drafts and missed scores, and the notes about the private chat."""
+    # This comes first: in a cluster it notices that the keys have moved, and SCAN does not.
+    await forget_chosen_language(services, account.account_ref)
     number = str(account.account_ref).encode()
-    keys: Any = services.redis.scan_iter("codemojex:*", count=1_000)
+    keys: Any = services.redis.scan_iter("{codemojex}:*", count=1_000)
     own = [key async for key in keys if number in key.split(b":")]
     if own:
         await services.redis.delete(*own)
-    await forget_chosen_language(services, account.account_ref)
 
 
 async def continue_deletions(services: Services, stop: asyncio.Event, grace_ms: int) -> None:
@@ -84,7 +85,9 @@ async def continue_deletions(services: Services, stop: asyncio.Event, grace_ms: 
     for deletion in unfinished:
         await _drop_private_guesses(services, deletion)
         hide_player = partial(_hide_player, deletion.successor)
-        waiting = await services.guesses.rewrite(deletion.player, hide_player)
+        waiting = 0
+        for lanes in services.guesses.queues:
+            waiting += await lanes.rewrite(deletion.player, hide_player)
         if waiting or services.clock.now_ms() < deletion.asked_ms + grace_ms:
             continue
         is_unfinished = True
@@ -99,7 +102,7 @@ async def _drop_private_guesses(services: Services, deletion: Deletion) -> None:
     async with services.database.reading() as sql:
         room_ids = await list_private_rooms(sql, deletion.private_chat)
     for room_id in room_ids:
-        await services.guesses.forget(room_id)
+        await services.guesses.of(room_id).forget(room_id)
 
 
 def _hide_player(successor: PlayerId, job_id: str, payload: bytes) -> bytes:

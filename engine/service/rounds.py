@@ -178,7 +178,7 @@ async def _end_early(
         await close_round(sql, round_.id, now_ms, winner=None)
         return AdminAction("daily_put_aside")
     await update_round(sql, round_.id, deadline_ms=now_ms, is_ended_early=True)
-    if (await services.guesses.depth(room.id)).total:
+    if (await services.guesses.of(room.id).depth(room.id)).total:
         return AdminAction("round_ending", request.name)
     return await end_round(services, sql, round_, "ended")
 
@@ -189,7 +189,7 @@ async def end_due_rounds(services: Services) -> None:
         due = await find_due_rounds(sql, services.clock.now_ms() - _GRACE_MS, _ENDED_AT_ONCE)
     for round_ in due:
         # The queue first: a guess that it no longer has is committed, so SQL has it.
-        if (await services.guesses.depth(round_.room)).total:
+        if (await services.guesses.of(round_.room).depth(round_.room)).total:
             continue
         try:
             await _end_due_round(services, round_)

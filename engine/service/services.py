@@ -18,11 +18,12 @@ from redis.exceptions import RedisError
 from sqlalchemy.exc import DataError, IntegrityError
 
 from engine.ids import NODES, IdMinter
-from engine.lanes import Lanes
+from engine.lanes import Lanes, Partitions, SharedRedis
 from engine.service.metrics import Metrics
 from engine.store.database import DATABASE_ERRORS, Database, find_database_error
 
-_NODE_KEY: Final = "codemojex:node"
+PARTITION_COUNT: Final = "{codemojex}:partitions"
+_NODE_KEY: Final = "{codemojex}:node"
 _NODE_LEASE_S: Final = 60
 _SYNC_S: Final = 5
 
@@ -95,9 +96,9 @@ class Services:
     """
 
     database: Database
-    redis: Redis
-    guesses: Lanes
-    messages: Lanes
+    redis: SharedRedis
+    guesses: Partitions
+    messages: Partitions
     clock: QueueClock
     ids: IdMinter
     rng_for: Callable[[int], random.Random]
@@ -113,6 +114,7 @@ class Services:
 
     async def _renew_node(self) -> None:
         await self.redis.set(f"{_NODE_KEY}:{self.ids.node}", self.roles, ex=_NODE_LEASE_S)
+        await self.redis.set(PARTITION_COUNT, len(self.guesses.queues), nx=True)  # if it was lost
         await self.clock.sync()
 
 

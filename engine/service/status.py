@@ -12,7 +12,7 @@ from engine.lanes import GroupStats, Stats
 from engine.service.services import Services
 from engine.store.rooms import get_rooms
 
-_SCORED: Final = "codemojex:scored"
+_SCORED: Final = "{codemojex}:scored"
 """How many guesses of each room a worker scored, in pieces of a few seconds."""
 _WINDOW_MS: Final = 60_000
 

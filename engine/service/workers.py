@@ -11,14 +11,17 @@ from engine.service.services import Services, is_outage
 
 
 class WorkerPool:
-    """Scores guesses and delivers messages. Jobs of a killed process wait for ``lease_ms``."""
+    """Scores guesses and delivers messages.
+
+    Jobs that were in flight when a process or a primary died wait for ``lease_ms``.
+    """
 
     def __init__(
         self,
         services: Services,
         messenger: Messenger,
         *,
-        lease_ms: int = 10_000,
+        lease_ms: int = 6_000,
         command_retention_ms: int = COMMAND_RETENTION_MS,
     ) -> None:
         self._maintenance = Maintenance(services, command_retention_ms)

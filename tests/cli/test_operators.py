@@ -163,11 +163,13 @@ async def test_drain_deletes_what_one_player_has_waiting(
 ) -> None:
     room, id_ = await start(services, -1, 3)
     await room.post(await room.wrong(), BEN)
-    _, ben = dict.fromkeys(job.lane for job in await services.guesses.browse(State.WAITING, id_))
+    _, ben = dict.fromkeys(
+        job.lane for job in await services.guesses.of(id_).browse(State.WAITING, id_)
+    )
     asked = await codemojex("drain", id_, "--player", ben)
     assert (asked.code, f"1  {ben} Ben" in asked.out) == (1, True), "nobody said yes"
     assert (await codemojex("drain", id_, "--player", ben, "--yes")).out == "1 guesses deleted.\n"
-    assert (await services.guesses.depth(id_)).waiting == 3
+    assert (await services.guesses.of(id_).depth(id_)).waiting == 3
 
 
 async def test_what_was_given_up_is_listed_with_its_error_and_tried_again(
@@ -176,7 +178,7 @@ async def test_what_was_given_up_is_listed_with_its_error_and_tried_again(
     await start(services, -1, 1)
     for _ in range(5):
         (job,) = await wait_until(lambda: claim(services), "the guess is due")
-        await services.guesses.retry(job, "no such luck", delay_ms=0)
+        await services.guesses.of(job.group).retry(job, "no such luck", delay_ms=0)
     (guess,) = await read(codemojex, "dead")
     assert (guess["title"], guess["error"]) == ("Chat 1", "no such luck")
     await codemojex("dead", "--redrive")
@@ -188,7 +190,7 @@ async def test_dead_guesses_can_be_deleted(services: Services, codemojex: Run) -
     await start(services, -1, 1)
     for _ in range(5):
         (job,) = await wait_until(lambda: claim(services), "the guess is due")
-        await services.guesses.retry(job, "its round is gone", delay_ms=0)
+        await services.guesses.of(job.group).retry(job, "its round is gone", delay_ms=0)
     assert (await codemojex("dead", "--delete")).out == "1 guesses deleted.\n"
     assert await read(codemojex, "dead") == []
     assert await score_all(services) == 0

@@ -29,7 +29,7 @@ WRONG: Final = (
         "without options such as sslmode",
     ),
     ({"REDIS_URL": "{replica}"}, "name its primary"),
-    ({"REDIS_URL": "{cluster_node}"}, "outside of clusters"),
+    ({"REDIS_URL": "{cluster_node}"}, "name a node by HOST:PORT"),
     ({"REDIS_URL": "{locked_redis}"}, "PASSWORD@"),
     ({"CODEMOJEX_REDIS_URL": "{redis}"}, "rename it to REDIS_URL"),
     ({"CODEMOJEX_REDIS_REPLICAS": "1", "REDIS_URL": "{redis}"}, "Redis has 0 replicas"),
@@ -49,6 +49,7 @@ WRONG: Final = (
     ({"CODEMOJEX_PUBLIC_URL": "https://", "CODEMOJEX_LISTEN": "127.0.0.1:0"}, "https://HOST"),
     ({"CODEMOJEX_PUBLIC_URL": "https://bot.example.org"}, "CODEMOJEX_LISTEN"),
     ({"CODEMOJEX_LISTEN": "8080"}, "HOST:PORT"),
+    ({"CODEMOJEX_PARTITIONS": "0"}, "greater than or equal to 1"),
     ({"CODEMOJEX_ROOM_CAP": "many"}, "integer"),
 )
 

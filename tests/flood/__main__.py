@@ -238,7 +238,7 @@ class Flood:
         last = await self._round(rooms[0].chat)
 
         async def is_scored() -> bool:
-            return (await self._services.guesses.depth(last.room)).total == 0
+            return (await self._services.guesses.of(last.room).depth(last.room)).total == 0
 
         await wait_until(is_scored, "the flood is scored", timeout_ms=600_000, poll_ms=50)
 
@@ -247,7 +247,8 @@ class Flood:
         room_id = (await self._round(room.chat)).room
         while True:
             self.most_in_flight = max(
-                self.most_in_flight, (await self._services.guesses.depth(room_id)).in_flight
+                self.most_in_flight,
+                (await self._services.guesses.of(room_id).depth(room_id)).in_flight,
             )
             await asyncio.sleep(0.01)
 

@@ -16,7 +16,6 @@ from pathlib import Path
 from typing import Any
 
 from redis.asyncio import Redis
-from redis.asyncio.cluster import RedisCluster
 
 from bot.valkey import EmbeddedValkey
 from engine.lanes import Job, Lanes, Submission
@@ -37,7 +36,7 @@ class Soak:
         seed: of all that is random but the back-off of failed jobs.
     """
 
-    def __init__(self, redis: Redis | RedisCluster, seed: int) -> None:
+    def __init__(self, redis: Redis, seed: int) -> None:
         self._redis = redis
         self._random = random.Random(seed)
         max_attempts = self._random.choice([None, 3])

@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from redis.asyncio import Redis
-from redis.asyncio.cluster import RedisCluster
 
 BASE = "emq:{cm}:"
 _DUMP = """
@@ -49,7 +48,7 @@ class State:
     dedups: dict[str, str] = field(default_factory=dict)
 
 
-async def read_state(redis: Redis | RedisCluster) -> State:
+async def read_state(redis: Redis) -> State:
     """Read all keys of the queue ``cm`` at one instant."""
     state = State()
     reply: Any = await redis.eval(_DUMP, 1, BASE)
@@ -76,7 +75,7 @@ async def read_state(redis: Redis | RedisCluster) -> State:
     return state
 
 
-async def travel(redis: Redis | RedisCluster, ms: int) -> None:
+async def travel(redis: Redis, ms: int) -> None:
     """Set the queue's clock forward, and let a worker that waits for its time look again."""
     seconds, microseconds = await redis.time()
     clock, ahead = await redis.hmget(f"{BASE}state", ["clock", "ahead"])

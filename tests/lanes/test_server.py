@@ -23,7 +23,6 @@ from bot.valkey import EmbeddedValkey
 from engine.lanes import Admission, Lanes, ReplicationError, SharedRedis
 from tests.lanes.naming import job, room
 from tests.lanes.soak import Soak
-from tests.servers.cluster import SLOTS, Cluster
 from tests.servers.proxy import Proxy
 from tests.waiting import wait_until
 
@@ -188,20 +187,3 @@ async def test_a_connection_that_went_silent_is_left_for_a_new_one(redis_url: st
         with pytest.raises(RedisTimeoutError):
             await client.get("draft")
         assert await client.get("draft") == b"1"
-
-
-async def test_a_cluster_has_a_queue_on_one_node_and_may_move_it(tmp_path: Path) -> None:
-    with Cluster(tmp_path) as cluster:
-        async with cluster.client() as redis:
-            soak = Soak(redis, seed=2)
-            await soak.run(100)
-            slot = redis.keyslot("emq:{cm}:")
-            owner = slot * len(cluster.ports) // SLOTS
-            target = (owner + 1) % len(cluster.ports)
-            cluster.execute(
-                owner,
-                *f"CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE".split(),
-                cluster.execute(target, "CLUSTER", "MYID"),
-            )
-            await soak.run(300)
-            assert cluster.execute(target, "CLUSTER", "COUNTKEYSINSLOT", slot) > 0

@@ -55,17 +55,17 @@ async def test_a_right_guess_that_came_a_moment_late_is_told_so(
     room: Room, client: PageClient
 ) -> None:
     round_ = await room.round()
-    await room.services.guesses.pause(round_.room)
+    await room.services.guesses.of(round_.room).pause(round_.room)
     await room.post(await room.secret(), BEN)
     late = asyncio.create_task(client.post("guess", round=round_.id, guess=round_.secret))
     await wait_until(lambda: _waits(room.services, round_.room, 2), "both wait")
-    await room.services.guesses.resume(round_.room)
+    await room.services.guesses.of(round_.room).resume(round_.room)
     *_, points, is_counted = (await late).json()["row"]
     assert (points, is_counted) == (round_.size.full_score, False)
 
 
 async def _waits(services: Services, group: str, count: int) -> bool:
-    return (await services.guesses.depth(group)).waiting == count
+    return (await services.guesses.of(group).depth(group)).waiting == count
 
 
 async def test_what_a_page_must_not_do_is_refused_in_a_sentence_and_changes_nothing(
@@ -100,7 +100,7 @@ async def test_what_a_page_must_not_do_is_refused_in_a_sentence_and_changes_noth
         assert (await stranger.get("page/stream")).status_code == 401
         assert (await stranger.get("", headers={"host": "evil.example"})).status_code == 400
     assert (await client.post("round", size="classic")).json()["text"].endswith(".")
-    assert (await room.services.guesses.depth(round_.room)).total == 0
+    assert (await room.services.guesses.of(round_.room).depth(round_.room)).total == 0
     assert await room.messages(Refusal) == []
 
 
@@ -130,7 +130,7 @@ async def test_the_chat_hears_of_a_page_s_guesses_only_when_they_lead(
 ) -> None:
     round_ = await room.round()
     secret = [*round_.secret]
-    await room.services.messages.pause_queue()
+    await room.services.messages.queues[0].pause_queue()
     for guess in (secret[::-1], [secret[0]] * 4, [secret[1], secret[0], *secret[2:]], secret[::-1]):
         await client.post("guess", round=round_.id, guess=guess)
     assert [answer.guess.points for answer in await room.messages(Answer)] == [240, 360]

@@ -235,8 +235,8 @@ async def test_messages_leave_calls_to_the_games(
     await write_due_digests(room.services)
     assert not await room.messages(Digest), "four chats and a player wait for answers"
     for message in await unsent(room.services):
-        await room.services.messages.hold(message.chat, 60_000)
-    await room.services.redis.delete("codemojex:digests")  # a minute has passed
+        await room.services.messages.of(message.chat).hold(message.chat, 60_000)
+    await room.services.redis.delete("{codemojex}:digests")  # a minute has passed
     for _ in range(2):
         await write_due_digests(room.services)
     assert len(await room.messages(Digest)) == 3

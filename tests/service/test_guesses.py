@@ -139,13 +139,14 @@ async def test_a_weight_that_is_taken_back_while_a_guess_comes_in_is_gone(
     await room.post("/newgame")
     room_id = (await room.round()).room
     await set_room_levers(services, room_id, {"weight": 3})
-    enqueue = services.guesses.enqueue
+    lanes = services.guesses.of(room_id)
+    enqueue = lanes.enqueue
 
     async def enqueue_later(*args: Any, **options: Any) -> Admission:
         await set_room_levers(services, room_id, {"weight": None})
         return await enqueue(*args, **options)
 
-    monkeypatch.setattr(services.guesses, "enqueue", enqueue_later)
+    monkeypatch.setattr(lanes, "enqueue", enqueue_later)
     await room.post(await room.wrong())
     (group,) = (await services.guesses.stats()).deepest
     assert group.weight == 1

@@ -41,7 +41,7 @@ async def test_the_heartbeat_renews_its_node_number_after_an_unknown_error(
 ) -> None:
     monkeypatch.setattr("engine.service.services._SYNC_S", 0.01)
     redis: Redis = services.redis
-    key = f"codemojex:node:{services.ids.node}"
+    key = f"{{codemojex}}:node:{services.ids.node}"
     set_value = redis.set
     stop = asyncio.Event()
 

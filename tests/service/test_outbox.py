@@ -16,7 +16,8 @@ async def test_a_reveal_ends_the_wait_of_its_chat(services: Services, room: Room
     await room.post("/newgame")
     board = await services.messages.claim(1, 30_000)
     await services.messages.complete(board)
-    await services.messages.hold(board[0].group, 60_000)
+    chat = board[0].group
+    await services.messages.of(chat).hold(chat, 60_000)
     await room.post(await room.wrong())
     await score_all(services)
     assert not await services.messages.claim(10, 30_000, one_group=True)

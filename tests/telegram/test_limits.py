@@ -111,9 +111,9 @@ async def test_no_second_at_telegram_has_too_many_calls_however_long_some_are_on
 async def test_no_chat_waits_for_a_clock_that_was_set_back(redis: Redis) -> None:
     limits = CallLimits(redis, 28)
     an_hour_later_ms = int(time.time() + 3_600) * 1_000
-    await redis.set(f"codemojex:limits:bucket:{group(1).chat_ref}", an_hour_later_ms, ex=3_600)
+    await redis.set(f"{{codemojex}}:limits:bucket:{group(1).chat_ref}", an_hour_later_ms, ex=3_600)
     calls = {str(number): an_hour_later_ms for number in range(28)}
-    await redis.zadd("codemojex:limits:recent", calls)
+    await redis.zadd("{codemojex}:limits:recent", calls)
     assert await limits.reserve_call(group(1), goes_first=True) <= 5_000
     async with asyncio.timeout(4):
         assert await limits.reserve_call(group(2), goes_first=False) == 0
@@ -131,7 +131,7 @@ async def test_three_refused_chats_halve_the_rate_of_all_and_each_minute_adds_a_
         await limits.pause_chat(group(number), 3_000)
     assert 2_000 < await limits.reserve_call(group(1), goes_first=True) <= 3_000
     assert await count_calls(limits, 200, goes_first=True) == 14
-    left_ms = await redis.pttl("codemojex:limits:slowdown")
-    await redis.pexpire("codemojex:limits:slowdown", left_ms - 4 * 60_000)
-    await redis.delete("codemojex:limits:recent")
+    left_ms = await redis.pttl("{codemojex}:limits:slowdown")
+    await redis.pexpire("{codemojex}:limits:slowdown", left_ms - 4 * 60_000)
+    await redis.delete("{codemojex}:limits:recent")
     assert await count_calls(limits, 300, goes_first=True) == 18

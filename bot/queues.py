@@ -1,0 +1,61 @@
+"""Builds the queues of guesses and messages, with as many partitions as the settings say."""
+
+from functools import partial
+
+from bot.errors import ProgramError
+from bot.settings import Settings
+from engine.ids import JOB, MESSAGE
+from engine.lanes import Lanes, Partitions, SharedRedis
+from engine.service.maintenance import LEVERS_SYNCED
+from engine.service.services import PARTITION_COUNT, count_processes
+
+
+def build_guess_queues(redis: SharedRedis, settings: Settings, count: int) -> Partitions:
+    build = partial(
+        Lanes,
+        job_kind=JOB,
+        ceiling=settings.room_ceiling,
+        cap=settings.room_cap,
+        lane_cap=settings.player_cap,
+        replicas=settings.redis_replicas,
+    )
+    return Partitions([build(redis.for_tag(name), name) for name in _list_names("cm", count)])
+
+
+def build_message_queues(redis: SharedRedis, count: int) -> Partitions:
+    build = partial(Lanes, job_kind=MESSAGE, max_attempts=None, ceiling=1)
+    return Partitions(
+        [build(redis.for_tag(name), name) for name in _list_names("cm.notify", count)]
+    )
+
+
+async def adopt_partition_count(redis: SharedRedis, settings: Settings) -> None:
+    """Change the number of partitions in Redis to the setting, or raise a ``ProgramError``.
+
+    Another number gives most rooms another queue, so no worker would find their old guesses.
+    Unsent messages are no obstacle: workers enqueue them again from the outbox.
+    """
+    # Read in this order: a process that starts meanwhile sets the number before it is counted.
+    processes = await count_processes(redis)
+    old_count = int(await redis.get(PARTITION_COUNT) or 1)
+    if old_count == settings.partitions:
+        return
+    old_guesses = build_guess_queues(redis, settings, old_count)
+    stats = await old_guesses.stats(0)
+    left = stats.waiting + stats.scheduled + stats.in_flight + stats.dead
+    if left or processes:
+        raise ProgramError(
+            f"CODEMOJEX_PARTITIONS is {settings.partitions}, but Redis is in use with {old_count} "
+            f"({left} guesses are left); set it to {old_count}. To change it, stop the bots, let "
+            "the workers score all guesses, stop the workers, and wait a minute"
+        )
+    for lanes in old_guesses.queues:
+        await lanes.reset_levers()  # they would be outdated if this queue is used again
+    await redis.delete(LEVERS_SYNCED)
+    await redis.set(PARTITION_COUNT, settings.partitions)
+
+
+def _list_names(queue: str, count: int) -> list[str]:
+    if count == 1:
+        return [queue]
+    return [f"{queue}.{number}" for number in range(count)]

@@ -1,0 +1,157 @@
+"""Spreads groups over several queues, so that a cluster can place them on different nodes."""
+
+import asyncio
+import heapq
+import random
+from bisect import bisect
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from itertools import accumulate, chain
+from typing import Final, TypeVar
+from zlib import crc32
+
+from engine.lanes.jobs import GroupStats, Job, Settlement, Stats, Submission
+from engine.lanes.lanes import Lanes
+
+_GOLDEN_RATIO: Final = (5**0.5 - 1) / 2
+"""Steps of this size cover a circle evenly, however few they are."""
+
+_Item = TypeVar("_Item", Job, Submission)
+
+
+class Partitions:
+    """Queues that workers use like a single queue. A hash of its id gives each group its queue.
+
+    The verbs mean the same as in `Lanes`. For a verb about one group, ask `of` for its queue.
+    """
+
+    def __init__(self, queues: Sequence[Lanes]) -> None:
+        self.queues: Final = queues
+        self._position = random.random()  # noqa: S311 - workers needn't begin with the same queue
+        self._waits: dict[Lanes, asyncio.Task[None]] = {}
+
+    def of(self, group: str) -> Lanes:
+        return self.queues[crc32(group.encode()) % len(self.queues)]
+
+    async def enqueue_many(self, submissions: Iterable[Submission]) -> None:
+        await asyncio.gather(*(lanes.enqueue_many(own) for lanes, own in self._split(submissions)))
+
+    async def claim(
+        self, count: int, lease_ms: int, *, one_group: bool = False, completed: Iterable[Job] = ()
+    ) -> list[Job]:
+        """Lease jobs of each queue in proportion to the weight of the groups on its ring."""
+        if len(self.queues) == 1:
+            (lanes,) = self.queues
+            return await lanes.claim(count, lease_ms, one_group=one_group, completed=completed)
+        await self.complete(completed)
+        jobs: list[Job] = []
+        while not jobs:  # another worker may have been faster
+            weights = await asyncio.gather(*(lanes.weigh() for lanes in self.queues))
+            if not any(weights):
+                break
+            if one_group:
+                (lanes,) = self._deal(1, weights)
+                jobs = await lanes.claim(count, lease_ms, one_group=True)
+            else:
+                jobs = await _claim_shares(self._deal(count, weights), lease_ms)
+        return jobs
+
+    async def wait(self, timeout_ms: int) -> None:
+        """Return once any queue may have jobs.
+
+        The other waits go on until the next call, since cancelling one costs its connection.
+        """
+        for lanes in self.queues:
+            if lanes not in self._waits:
+                self._waits[lanes] = asyncio.create_task(lanes.wait(timeout_ms))
+        await asyncio.wait(self._waits.values(), return_when=asyncio.FIRST_COMPLETED)
+        woken = [lanes for lanes, wait in self._waits.items() if wait.done()]
+        await asyncio.gather(*map(self._waits.pop, woken))  # raises their errors
+
+    async def aclose(self) -> None:
+        """Cancel the waits that go on."""
+        for wait in self._waits.values():
+            wait.cancel()
+        await asyncio.gather(*self._waits.values(), return_exceptions=True)
+
+    async def complete(self, jobs: Iterable[Job]) -> None:
+        await asyncio.gather(*(lanes.complete(own) for lanes, own in self._split(jobs)))
+
+    async def retry(self, job: Job, error: str) -> Settlement:
+        return await self.of(job.group).retry(job, error)
+
+    async def release(self, jobs: Iterable[Job]) -> None:
+        await asyncio.gather(*(lanes.release(own) for lanes, own in self._split(jobs)))
+
+    async def extend(self, jobs: Sequence[Job], lease_ms: int) -> list[Job]:
+        renewals = [lanes.extend(own, lease_ms) for lanes, own in self._split(jobs)]
+        return list(chain.from_iterable(await asyncio.gather(*renewals)))
+
+    async def redrive(self) -> int:
+        return sum([await lanes.redrive() for lanes in self.queues])
+
+    async def delete_dead(self) -> int:
+        return sum([await lanes.delete_dead() for lanes in self.queues])
+
+    async def audit(self, *, repair: bool = False) -> list[str]:
+        differences = []
+        for lanes in self.queues:
+            differences += await lanes.audit(repair=repair)
+        return differences
+
+    async def stats(self, top: int = 10, groups: Collection[str] = ()) -> Stats:
+        parts = []
+        rows: dict[str, GroupStats] = {}
+        for lanes in self.queues:
+            own = [group for group in groups if self.of(group) is lanes]
+            part = await lanes.stats(top, own)
+            parts.append(part)
+            rows |= {row.id: row for row in part.deepest}
+        deepest = heapq.nlargest(top, rows, key=lambda group: rows[group].waiting)
+        shown = dict.fromkeys([*deepest, *groups])
+        return Stats(
+            waiting=sum(part.waiting for part in parts),
+            scheduled=sum(part.scheduled for part in parts),
+            in_flight=sum(part.in_flight for part in parts),
+            dead=sum(part.dead for part in parts),
+            groups=sum(part.groups for part in parts),
+            is_paused=any(part.is_paused for part in parts),
+            longest_wait_ms=max(part.longest_wait_ms for part in parts),
+            expirations=sum(part.expirations for part in parts),
+            failures=sum(part.failures for part in parts),
+            deepest=tuple(rows[group] for group in shown),
+        )
+
+    def _deal(self, count: int, weights: Sequence[int]) -> Counter[Lanes]:
+        """Divide ``count`` among the queues. Later calls even out the fractions.
+
+        Each queue has an arc of a circle, as long as its weight. It gets the steps that end there.
+        """
+        arc_ends = list(accumulate(weights))
+        shares: Counter[Lanes] = Counter()
+        for _ in range(count):
+            self._position = (self._position + _GOLDEN_RATIO) % 1
+            arc = bisect(arc_ends, self._position * arc_ends[-1])
+            shares[self.queues[arc]] += 1
+        return shares
+
+    def _split(self, items: Iterable[_Item]) -> Iterable[tuple[Lanes, list[_Item]]]:
+        by_queue = defaultdict(list)
+        for item in items:
+            by_queue[self.of(item.group)].append(item)
+        return by_queue.items()
+
+
+async def _claim_shares(shares: Counter[Lanes], lease_ms: int) -> list[Job]:
+    """Claim from all queues at once. An error is raised only if it strands no leased job."""
+    claims = [lanes.claim(count, lease_ms) for lanes, count in shares.items()]
+    jobs: list[Job] = []
+    error = None
+    for outcome in await asyncio.gather(*claims, return_exceptions=True):
+        if isinstance(outcome, BaseException):
+            error = outcome
+        else:
+            jobs += outcome
+    if error is not None and not jobs:
+        raise error
+    return jobs
