@@ -10,6 +10,10 @@ LOCK = uv pip compile --universal --generate-hashes --no-emit-index-url
 GAME := .venv/.game
 TOOLS := .venv/.tools
 
+# Libraries are compiled when they are first used. Without cached bytecode, each start of a process
+# takes three times as long, and the tests start many.
+unexport PYTHONDONTWRITEBYTECODE
+
 .DEFAULT_GOAL := help
 .PHONY: help setup tools play test check lint types contracts flood chaos soak bench screens lock clean
 
