@@ -51,6 +51,8 @@ async def adopt_partition_count(redis: SharedRedis, settings: Settings) -> None:
         )
     for lanes in old_guesses.queues:
         await lanes.reset_levers()  # they would be outdated if this queue is used again
+    for lanes in build_message_queues(redis, old_count).queues:
+        await lanes.delete_jobs()  # a job outside of its chat's queue can't be completed
     await redis.delete(LEVERS_SYNCED)
     await redis.set(PARTITION_COUNT, settings.partitions)
 

@@ -338,6 +338,13 @@ class Lanes:
         """Delete all dead jobs; returns how many they were."""
         return await self._delete(None, None, State.DEAD)
 
+    async def delete_jobs(self) -> None:
+        """Delete the jobs of all groups, in every state. No other process may use the queue."""
+        keys = ["jobs", "ring", "served", "active", "gactive", "schedule", "gscheduled", "dead"]
+        for group in await self._count_waiting_by_group():
+            keys += [f"g:{group}:pending", f"g:{group}:turns"]
+        await self._server.run(("DEL", *(self._base + key for key in keys)))
+
     async def audit(self, *, repair: bool = False) -> list[str]:
         """Compare the counts and the ring with the jobs, and return a sentence for each difference.
 

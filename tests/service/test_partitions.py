@@ -10,6 +10,8 @@ import pytest
 from bot.errors import ProgramError
 from bot.runtime import open_services
 from bot.settings import load_settings
+from engine.ids import CHAT, MESSAGE
+from engine.lanes import Submission
 from engine.service.maintenance import Maintenance
 from engine.service.services import Services
 from tests.service.room import Room, score_all
@@ -60,3 +62,20 @@ async def test_a_room_has_its_present_levers_after_each_change(start: Start) -> 
     async with start(1) as services:
         (group,) = (await services.guesses.stats(0, [room_id])).deepest
         assert not group.is_paused
+
+
+async def test_no_message_stays_in_the_old_queue_of_its_chat(start: Start) -> None:
+    async with start(4) as services:
+        messages = [
+            Submission(services.ids.mint(CHAT), services.ids.mint(MESSAGE), b"") for _ in range(40)
+        ]
+        await services.messages.enqueue_many(messages)
+        failed, *_ = await services.messages.claim(10, 60_000)
+        await services.messages.retry(failed, "a bug")
+    async with start(8) as services:
+        await services.messages.enqueue_many(messages)  # as workers do from the outbox
+        while jobs := await services.messages.claim(100, 60_000):
+            await services.messages.complete(jobs)
+        stats = await services.messages.stats()
+        assert (stats.waiting, stats.scheduled, stats.in_flight) == (0, 0, 0)
+        assert await services.messages.audit() == []
