@@ -11,6 +11,7 @@ from typing import Final
 
 import structlog
 import typer
+from redis.exceptions import RedisError
 
 from bot.errors import ProgramError
 from bot.logs import configure_logs
@@ -75,6 +76,8 @@ def main() -> None:
         _exit(str(error), 2)
     except WrongSchemaError as error:
         _exit(str(error), 1)
+    except RedisError as error:
+        _exit(f"cannot use Redis ({error}); check that server, and start again", 1)
     except Exception as error:  # noqa: BLE001 - a traceback on the terminal may show secrets
         structlog.get_logger(__name__).critical("crashed", exc_info=error)
         _exit(f"stopped by a bug ({type(error).__name__}); please report it with the log", 1)

@@ -16,7 +16,7 @@ from redis import Redis
 
 from bot.valkey import EmbeddedValkey
 from tests.cli.program import run
-from tests.servers.cluster import find_free_ports
+from tests.servers.cluster import Cluster, find_free_ports
 
 TOKEN: Final = "4242:FAKE-token-that-opens-nothing-at-all-00"  # noqa: S105 - of the fake
 WRONG: Final = (
@@ -150,3 +150,21 @@ async def test_the_start_shows_which_servers_it_uses(tmp_path: Path, redis_url: 
     assert await process.wait() == 0
     assert f"{tmp_path}/.data/telegram/codemojex.sqlite" in line
     assert redis_url.removeprefix("unix://") in line
+
+
+async def test_a_primary_that_is_away_at_the_start_is_named(
+    program_server: subprocess.Popen[str], tmp_path: Path
+) -> None:
+    with Cluster(tmp_path) as cluster:
+        port = cluster.find_primary("cm.2")  # not the node of the common keys
+        cluster.kill_primary("cm.2")
+        environment = {
+            "TELEGRAM_TOKEN": TOKEN,
+            "REDIS_URL": cluster.url,
+            "CODEMOJEX_DATA_DIR": str(tmp_path / "data"),
+            "CODEMOJEX_PARTITIONS": "8",
+        }
+        done = await run(program_server, tmp_path, environment, "up")
+    last_line = done.error.splitlines()[-1]
+    assert last_line.startswith("codemojex: cannot use Redis")
+    assert str(port) in last_line or "cluster is down" in last_line
