@@ -71,7 +71,11 @@ async def watch_server(server: EmbeddedValkey | None, stop: asyncio.Event) -> No
 async def open_redis(url: str) -> AsyncIterator[SharedRedis]:
     """Open a client that answers bytes. A ``ProgramError`` says why that is impossible."""
     client: Any = SharedRedis.from_url(
-        url, retry=Retry(NoBackoff(), 0), socket_timeout=10, client_name="codemojex"
+        url,
+        retry=Retry(NoBackoff(), 0),
+        socket_timeout=10,
+        client_name="codemojex",
+        max_connections=1_000,  # a worker needs four for each partition
     )
     async with client, AsyncExitStack() as stack:
         try:

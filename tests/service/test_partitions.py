@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 
@@ -79,3 +80,9 @@ async def test_no_message_stays_in_the_old_queue_of_its_chat(start: Start) -> No
         stats = await services.messages.stats()
         assert (stats.waiting, stats.scheduled, stats.in_flight) == (0, 0, 0)
         assert await services.messages.audit() == []
+
+
+async def test_a_single_server_has_connections_for_the_most_partitions(start: Start) -> None:
+    async with start(64) as services:
+        queues = [*services.guesses.queues, *services.messages.queues]
+        await asyncio.gather(*(lanes.wait(100) for lanes in queues))
