@@ -128,9 +128,9 @@ async def call_api(bot: Bot, method: str, answer_s: float = _ANSWER_S, **fields:
     return await bot.do_api_request(method.lower(), fields, read_timeout=answer_s)
 
 
-def pause_s(failures: int) -> float:
+def pause_s(failures: int, limit_s: float = 30) -> float:
     """Return how long to wait after a row of failures: exponential back-off with jitter."""
-    longest_s = min(30, 2.0 ** min(failures, 8) / 4)
+    longest_s = min(limit_s, 2.0 ** min(failures, 8) / 4)
     return random.uniform(0.5, 1) * longest_s  # noqa: S311 - jitter, not a secret
 
 

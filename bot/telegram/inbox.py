@@ -16,6 +16,8 @@ from bot.telegram.api import pause_s
 from bot.telegram.updates import Json, UpdateProcessor
 from engine.lanes import Batcher, SharedRedis
 
+OUTAGE_PAUSE_S: Final = 2
+"""The longest pause while one of our servers is away. A failover takes only a few seconds."""
 _KEY: Final = "codemojex:updates"
 
 _log = structlog.get_logger(__name__)
@@ -114,7 +116,7 @@ class Inbox:
             async with self._slots:
                 if await self._processor.process(pending.update):
                     break
-            await asyncio.sleep(pause_s(min(failures, 4)))
+            await asyncio.sleep(pause_s(failures, OUTAGE_PAUSE_S))
         async with self._saving:  # a save that has begun may include this update
             pending.is_done = True
         # The next update of the chat waits: a restart must not repeat this one after it.
@@ -137,7 +139,7 @@ class Inbox:
                 await self._delete(field)
             except (RedisError, OSError) as error:
                 _log.warning("update_not_deleted", error=type(error).__name__)
-                await asyncio.sleep(pause_s(min(failures, 4)))
+                await asyncio.sleep(pause_s(failures, OUTAGE_PAUSE_S))
             else:
                 return
 
