@@ -1,0 +1,8 @@
+# Connects the Grafana of docker-compose.yml to its Prometheus.
+apiVersion: 1
+datasources:
+  - name: Prometheus
+    type: prometheus
+    access: proxy
+    url: http://prometheus:9090
+    isDefault: true
