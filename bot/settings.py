@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final, Literal, Self
 from urllib.parse import urlsplit
 
 from dotenv import dotenv_values, load_dotenv
-from pydantic import AfterValidator, Field, SecretStr, ValidationError
+from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, ValidationError
 from pydantic_settings import BaseSettings, SettingsConfigDict
 from redis.asyncio import ConnectionPool
 
@@ -62,6 +62,15 @@ def _check_listen(address: str) -> str:
     return address
 
 
+def _check_private_chat(number: str) -> str:
+    if not re.fullmatch(r"[1-9]\d*", number):  # groups and channels have negative numbers
+        raise ValueError(
+            'write the number of your own account, not a name or a group; see "Get alerts in '
+            'Telegram" in docs/operations.md'
+        )
+    return number
+
+
 Token = Annotated[SecretStr, AfterValidator(_check_token)]
 RedisUrl = Annotated[SecretStr, AfterValidator(_check_redis_url)]
 DatabaseUrl = Annotated[SecretStr, AfterValidator(_check_database_url)]
@@ -86,6 +95,7 @@ class Settings(BaseSettings):
     room_cap: Annotated[int, Field(ge=1, le=1_000_000)] = 5_000
     player_cap: Annotated[int, Field(ge=1, le=1_000_000)] = 50
     guess_days: Annotated[int, Field(ge=2, le=36_500)] = 90
+    operator_chat: Annotated[int, BeforeValidator(_check_private_chat)] | None = None
     read_groups: bool = True
     calls_per_second: Annotated[int, Field(ge=0, le=10_000)] = 28
     database_pool: Annotated[int, Field(ge=1, le=1_000)] = 10

@@ -1,4 +1,4 @@
-"""``codemojex backup``, ``restore`` and ``renew-boards``.
+"""``codemojex backup``, ``restore``, ``record-backup`` and ``renew-boards``.
 
 A backup is a zip file with the queue and the database of `codemojex up`.
 """
@@ -15,6 +15,7 @@ from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile
 import typer
 
 from bot import runtime
+from bot.alerts import backups
 from bot.cli.servers import run_on_servers
 from bot.errors import ProgramError
 from bot.settings import Settings, load_settings, refuse_misspelt
@@ -25,6 +26,7 @@ _QUEUE: Final = "valkey.rdb"
 _DATABASE: Final = "codemojex.sqlite"
 
 File = Annotated[Path, typer.Argument(metavar="FILE", help="The backup.")]
+Size = Annotated[int, typer.Argument(metavar="BYTES", min=1, help="The size of the backup.")]
 
 
 def backup(file: File) -> None:
@@ -42,7 +44,14 @@ def backup(file: File) -> None:
             _write_backup(home, redis_url, Path(folder)).rename(file)
     except (OSError, sqlite3.Error) as error:
         raise ProgramError(f"cannot write {file} ({error}); choose another directory") from None
-    typer.echo(f"{file} is complete: {file.stat().st_size / 1_000:,.0f} kB.")
+    size_bytes = file.stat().st_size
+    typer.echo(f"{file} is complete: {size_bytes / 1_000:,.0f} kB.")
+    record_backup(size_bytes)
+
+
+def record_backup(size_bytes: Size) -> None:
+    """Record that you just backed up your own servers, for the nightly line to the operator."""
+    run_on_servers(lambda services: backups.record_backup(services.redis, size_bytes))
 
 
 def _write_backup(home: Path, redis_url: str, folder: Path) -> Path:

@@ -11,6 +11,7 @@ from telegram import Bot
 from telegram.error import InvalidToken, TelegramError
 
 from bot import runtime
+from bot.alerts.chat import check_operator_chat
 from bot.cli.servers import find_servers
 from bot.errors import ProgramError, UnknownTokenError
 from bot.logs import configure_logs
@@ -109,6 +110,9 @@ async def _check_telegram(report: _Report, settings: Settings) -> None:
             report.approve(f"Telegram knows the token of @{bot.username}")
             _check_privacy_mode(report, settings, bot)
             await _check_webhook(report, settings, bot)
+            if settings.operator_chat:
+                await check_operator_chat(bot, settings.operator_chat)
+                report.approve("the bot can send alerts to CODEMOJEX_OPERATOR_CHAT")
         except InvalidToken:
             raise UnknownTokenError from None
         except TelegramError as error:

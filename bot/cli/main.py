@@ -37,6 +37,7 @@ _FUNCTIONS: Final = {
     "doctor": "bot.cli.doctor:doctor",
     "backup": "bot.cli.backup:backup",
     "restore": "bot.cli.backup:restore",
+    "record-backup": "bot.cli.backup:record_backup",
     "renew-boards": "bot.cli.backup:renew_boards",
 }
 """The functions of the commands. Importing all of them takes longer than most commands."""

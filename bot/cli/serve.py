@@ -1,15 +1,17 @@
 """``codemojex up``, ``bot``, ``worker`` and ``migrate``: the program on Telegram."""
 
 import asyncio
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 import structlog
 import typer
 from telegram import Bot
+from telegram.error import TelegramError
 
 from bot import runtime
+from bot.alerts.chat import OperatorChat, check_operator_chat, report_ended_valkey
 from bot.cli.options import DataDir
 from bot.errors import ProgramError
 from bot.logs import configure_logs
@@ -21,7 +23,9 @@ from bot.telegram.messenger import TelegramMessenger
 from bot.telegram.notices import NoticeRemover
 from bot.telegram.polling import LOCK_S, Poller
 from bot.telegram.updates import UpdateProcessor, publish_commands
+from bot.valkey import EmbeddedValkey
 from bot.web.app import build_app
+from bot.web.health import Health
 from bot.web.page.app import Page
 from bot.web.page.telegram_access import TelegramAccess
 from bot.web.server import serve
@@ -93,16 +97,28 @@ def _run(settings: Settings, *, is_bot: bool, is_worker: bool) -> None:
 
     async def main(stop: asyncio.Event) -> None:
         serving = serve_telegram(settings, redis_url, stop, is_bot=is_bot, is_worker=is_worker)
-        await runtime.run_until_one_ends(stop, serving, runtime.watch_server(server, stop))
+        await runtime.run_until_one_ends(stop, serving, _watch_valkey(settings, server, stop))
 
     with runtime.redis_server(settings) as (redis_url, server):
         runtime.run_until_signal(main)
+
+
+async def _watch_valkey(
+    settings: Settings, server: EmbeddedValkey | None, stop: asyncio.Event
+) -> None:
+    try:
+        await runtime.watch_server(server, stop)
+    except ProgramError:
+        if settings.operator_chat:
+            await report_ended_valkey(settings)
+        raise
 
 
 @dataclass(slots=True)
 class _Parts:
     """The parts of a process that run side by side. Which of them exist depends on its roles."""
 
+    alerts: OperatorChat | None = None
     workers: WorkerPool | None = None
     notices: NoticeRemover | None = None
     poller: Poller | None = None
@@ -119,7 +135,7 @@ class _Parts:
         return activity
 
     async def run(self, stop: asyncio.Event) -> None:
-        parts = [self.workers, self.notices, self.poller, self.webhook, self.page]
+        parts = [self.workers, self.notices, self.poller, self.webhook, self.page, self.alerts]
         runs = [part.run(stop) for part in parts if part is not None]
         await runtime.run_until_one_ends(stop, *runs)
 
@@ -154,6 +170,7 @@ async def serve_telegram(
             await publish_commands(telegram)
             processor = UpdateProcessor(services, telegram, limits)
             _add_receivers(parts, settings, services, telegram, processor)
+        await _add_alerts(parts, settings, services, telegram)
         if settings.listen:
             page = parts.page.app if parts.page else None
             replicas = settings.redis_replicas
@@ -161,6 +178,15 @@ async def serve_telegram(
             await stack.enter_async_context(serve(settings.listen, app))
         typer.echo(f"@{telegram.username} is ready. Ctrl-C stops it.")
         await parts.run(stop)
+
+
+async def _add_alerts(parts: _Parts, settings: Settings, services: Services, telegram: Bot) -> None:
+    if settings.operator_chat is None:
+        return
+    with suppress(TelegramError):  # an outage of Telegram says nothing about the setting
+        await check_operator_chat(telegram, settings.operator_chat)
+    health = Health(services, parts.webhook, parts.last_activity, settings.redis_replicas)
+    parts.alerts = OperatorChat(settings, telegram, health)
 
 
 def _add_receivers(

@@ -12,6 +12,7 @@ from typing import Final
 from redis.asyncio import Redis
 from sqlalchemy import select
 
+from bot.alerts.backups import describe_last_backup
 from bot.runtime import open_services
 from bot.settings import load_settings
 from bot.valkey import EmbeddedValkey
@@ -76,6 +77,9 @@ async def test_a_restored_backup_has_each_accepted_guess_once_and_new_boards(
             await guess(room, next_message, 1)
             next_message += 1
         assert await backup == ""
+        size_kb = (tmp_path / "game.zip").stat().st_size / 1_000
+        line = await describe_last_backup(services.redis, services.clock.now_ms())
+        assert line.endswith(f"s ago, {size_kb:.1f} kB.")
         assert "game.zip exists" in await codemojex("backup", "game.zip")
     (tmp_path / HOME).rename(tmp_path / "lost")
     assert await codemojex("restore", "game.zip") == ""

@@ -56,6 +56,7 @@ async def test_each_problem_is_named_with_its_remedy(
         assert "@BotFather" in await find_problems(TELEGRAM_TOKEN=unknown_token)
         public_url = "https://bot.example.org"
         assert "restart the bot" in await find_problems(CODEMOJEX_PUBLIC_URL=public_url)
+        assert "send /start" in await find_problems(CODEMOJEX_OPERATOR_CHAT="17")
         assert "connect more" in await find_problems(CODEMOJEX_REDIS_REPLICAS="1")
         assert "start it" in await find_problems(DATABASE_URL="postgresql://bot@127.0.0.1:1/game")
     await redis.config_set("appendonly", "no")

@@ -50,6 +50,7 @@ WRONG: Final = (
     ({"CODEMOJEX_PUBLIC_URL": "https://bot.example.org"}, "CODEMOJEX_LISTEN"),
     ({"CODEMOJEX_LISTEN": "8080"}, "HOST:PORT"),
     ({"CODEMOJEX_PARTITIONS": "0"}, "greater than or equal to 1"),
+    ({"CODEMOJEX_OPERATOR_CHAT": "-1001234"}, "your own account"),
     ({"CODEMOJEX_ROOM_CAP": "many"}, "integer"),
 )
 

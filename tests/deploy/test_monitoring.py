@@ -14,6 +14,8 @@ from typing import Any, Final
 import pytest
 import yaml
 
+from bot.alerts.rules import Alert
+
 ROOT: Final = Path(__file__).parents[2]
 PROMETHEUS: Final = ROOT / "deploy/prometheus"
 RULES: Final = yaml.safe_load((PROMETHEUS / "alerts.yml").read_text())
@@ -73,6 +75,11 @@ def test_every_alert_has_its_section_of_what_to_do() -> None:
     assert headings == list(ALERTS)
     for name, rule in ALERTS.items():
         assert rule["annotations"]["runbook"] == f"docs/operations.md#{name.lower()}"
+
+
+def test_the_operators_chat_has_the_same_alerts_with_the_same_delays() -> None:
+    of_chat = {(alert.rule, f"{alert.delay_ms // 60_000}m") for alert in Alert}
+    assert of_chat == {(name, rule.get("for", "0m")) for name, rule in ALERTS.items()}
 
 
 def test_prometheus_can_read_what_the_dashboard_asks(tmp_path: Path) -> None:

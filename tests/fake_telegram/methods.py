@@ -61,6 +61,7 @@ class Methods:
             "getChat": self._get_chat,
             "getChatMember": self._get_chat_member,
             "getChatAdministrators": self._get_chat_administrators,
+            "sendChatAction": self._send_chat_action,
             "sendMessage": self._send_message,
             "editMessageText": self._edit_message_text,
             "editMessageReplyMarkup": self._edit_message_reply_markup,
@@ -219,6 +220,10 @@ class Methods:
             if member.status in {"creator", "administrator"}
             and (member.user is self._telegram.bot or not member.user.is_bot)
         ]
+
+    async def _send_chat_action(self, parameters: Json) -> bool:
+        self._find_chat_id(parameters)
+        return True
 
     async def _send_message(self, parameters: Json) -> Json:
         chat = self._find_chat_id(parameters)

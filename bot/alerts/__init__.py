@@ -1,0 +1,1 @@
+"""Alerts and the nightly line about backups, for the chat in CODEMOJEX_OPERATOR_CHAT."""
