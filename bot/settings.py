@@ -107,6 +107,14 @@ class Settings(BaseSettings):
         """Return the settings of ``codemojex up``, whose data lies beside that of ``play``."""
         return self.model_copy(update={"data_dir": self.data_dir / "telegram"})
 
+    def check_listener(self) -> None:
+        if self.public_url and not self.listen:
+            raise ProgramError(
+                "CODEMOJEX_PUBLIC_URL is useless without CODEMOJEX_LISTEN; set the HOST:PORT that "
+                "it leads to",
+                2,
+            )
+
     @property
     def token(self) -> str:
         """The bot's token. If it is not set, reading it raises a ``ProgramError``."""

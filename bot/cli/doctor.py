@@ -3,10 +3,13 @@
 import asyncio
 import platform
 import time
+from email.utils import parsedate_to_datetime
 from importlib.metadata import version
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import typer
+from redis.asyncio import Redis
+from redis.exceptions import ResponseError
 from telegram import Bot
 from telegram.error import InvalidToken, TelegramError
 
@@ -15,8 +18,8 @@ from bot.alerts.chat import check_operator_chat
 from bot.cli.servers import find_servers
 from bot.errors import ProgramError, UnknownTokenError
 from bot.logs import configure_logs
-from bot.settings import Settings, load_settings, refuse_misspelt
-from bot.telegram.api import READ_GROUPS, open_bot
+from bot.settings import Settings, find_unknown_variables, load_settings, refuse_misspelt
+from bot.telegram.api import READ_GROUPS, AiohttpRequest, open_bot
 from bot.web.webhook import PATH
 from engine.service.services import count_processes
 from migrations.schema import WrongSchemaError
@@ -51,6 +54,7 @@ def doctor() -> None:
 
     async def check_all() -> None:
         checks = [
+            _check_settings(report, settings),
             _check_database(report, settings),
             _check_redis(report, settings, redis_url),
             _check_telegram(report, settings),
@@ -66,35 +70,69 @@ def doctor() -> None:
         raise typer.Exit(1)
 
 
+async def _check_settings(report: _Report, settings: Settings) -> None:
+    for name in find_unknown_variables():
+        report.complain(f"{name} is not a setting; docs/configuration.md has the right names")
+    settings.check_listener()
+
+
 async def _check_database(report: _Report, settings: Settings) -> None:
     url = runtime.database_url(settings)
     async with runtime.open_database(settings, url, is_migrating=False) as database:
-        report.approve(f"the database {database.name} has the newest schema and accepts writes")
+        server = await database.read_version()
+        report.approve(f"{server}: {database.name} has the newest schema and accepts writes")
 
 
 async def _check_redis(report: _Report, settings: Settings, redis_url: str) -> None:
     async with runtime.open_redis(redis_url) as redis:
         server = await redis.info()
         seconds, _ = await redis.time()
-        difference_s = abs(time.time() - seconds)
+        _check_clock(report, "Redis", seconds)
+        await _check_persistence(report, redis, server)
+        await _check_redis_writable(report, redis)
         processes = await count_processes(redis)
-        if runtime.may_lose_guesses(server):
-            report.complain(f"Redis may lose guesses; {runtime.KEEP_GUESSES}")
-        else:
-            report.approve(f"{_name_server(server)} keeps guesses until they are scored")
-        if difference_s > _LARGEST_DIFFERENCE_S:
-            report.complain(
-                f"the clocks of this machine and of Redis differ by {difference_s:.0f} s; set them "
-                "by `timedatectl set-ntp true`"
-            )
-        else:
-            report.approve("the clocks of this machine and of Redis agree")
         if processes["bot"] and processes["worker"]:
             report.approve(f"running bots: {processes['bot']}, workers: {processes['worker']}")
         else:
             report.complain("no bot or no worker runs; start `codemojex up`, or one of each")
         await runtime.check_replicas(redis, settings.redis_replicas)
         report.approve(f"Redis has enough replicas ({settings.redis_replicas} needed)")
+
+
+def _check_clock(report: _Report, server: str, server_time_s: float) -> None:
+    difference_s = abs(time.time() - server_time_s)
+    if difference_s > _LARGEST_DIFFERENCE_S:
+        report.complain(
+            f"the clocks of this machine and of {server} differ by {difference_s:.0f} s; run "
+            "`timedatectl set-ntp true` on your machines"
+        )
+    else:
+        report.approve(f"the clocks of this machine and of {server} agree")
+
+
+async def _check_persistence(report: _Report, redis: Redis, server: dict[str, Any]) -> None:
+    name = _name_server(server)
+    if runtime.may_lose_guesses(server):
+        report.complain(f"{name} may lose guesses; {runtime.KEEP_GUESSES}")
+        return
+    try:
+        options = await redis.config_get("appendfsync")
+    except ResponseError:  # hosted servers forbid CONFIG
+        report.approve(f"{name} has an append-only file, but doesn't tell its appendfsync")
+        return
+    if options.get("appendfsync") == "always":
+        report.approve(f"{name} keeps guesses until they are scored")
+    else:
+        report.complain(f"{name} loses guesses in a power cut; set appendfsync always there")
+
+
+async def _check_redis_writable(report: _Report, redis: Redis) -> None:
+    try:
+        await redis.set("codemojex:tried", 1)
+    except ResponseError as error:
+        report.complain(f"Redis refuses to write ({error}); check its maxmemory and its disk")
+    else:
+        report.approve("Redis accepts writes")
 
 
 def _name_server(server: dict[str, Any]) -> str:
@@ -108,6 +146,9 @@ async def _check_telegram(report: _Report, settings: Settings) -> None:
         try:
             await bot.initialize()
             report.approve(f"Telegram knows the token of @{bot.username}")
+            date = cast("AiohttpRequest", bot.request).last_date
+            if date is not None:
+                _check_clock(report, "Telegram", parsedate_to_datetime(date).timestamp())
             _check_privacy_mode(report, settings, bot)
             await _check_webhook(report, settings, bot)
             if settings.operator_chat:

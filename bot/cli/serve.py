@@ -68,12 +68,7 @@ def migrate(data_dir: DataDir = None) -> None:
 def _load_settings(data_dir: Path | None = None) -> Settings:
     refuse_misspelt("TELEGRAM_TOKEN", "REDIS_URL", "DATABASE_URL")
     settings = load_settings(data_dir)
-    if settings.public_url and not settings.listen:
-        raise ProgramError(
-            "CODEMOJEX_PUBLIC_URL is useless without CODEMOJEX_LISTEN; set the HOST:PORT that it "
-            "leads to",
-            2,
-        )
+    settings.check_listener()
     return settings
 
 

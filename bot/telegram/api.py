@@ -38,6 +38,8 @@ class AiohttpRequest(BaseRequest):
 
     def __init__(self, session: aiohttp.ClientSession) -> None:
         self._session = session
+        self.last_date: str | None = None
+        """The Date header of the last answer. A Bot API server of your own may send none."""
 
     async def initialize(self) -> None: ...
 
@@ -60,6 +62,7 @@ class AiohttpRequest(BaseRequest):
             async with self._session.request(
                 method, url, data=body, headers=_JSON, timeout=timeout
             ) as response:
+                self.last_date = response.headers.get("Date")
                 return response.status, await response.read()
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
             raise NotSentError(str(error)) from error

@@ -1,10 +1,11 @@
 """The database: PostgreSQL, or an SQLite file where no server is set up."""
 
+import sqlite3
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from typing import Any, Final
 
-from sqlalchemy import URL, false, make_url
+from sqlalchemy import URL, false, func, make_url, select
 from sqlalchemy.exc import ArgumentError, SQLAlchemyError
 
 from engine.store.postgres import DRIVER_ERRORS, PostgresPool
@@ -91,6 +92,16 @@ class Database:
         """Raise the database's error if it is read-only, as after a failover."""
         async with self.transaction() as sql:
             await sql.execute(_DELETE_NOTHING)
+
+    async def read_version(self) -> str:
+        """Return a text like ``PostgreSQL 18.6``."""
+        if not self.is_postgresql:
+            return f"SQLite {sqlite3.sqlite_version}"
+        async with self.reading() as sql:
+            found = await sql.execute(
+                select(func.current_setting("server_version").label("version"))
+            )
+        return f"PostgreSQL {found.scalar_one()}"
 
     def autocommit(self) -> AbstractAsyncContextManager[Connection]:
         """Commit each statement by itself, which saves two calls. SQLite commits at the end."""

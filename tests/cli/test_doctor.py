@@ -9,8 +9,9 @@ from subprocess import Popen
 import pytest
 from redis.asyncio import Redis
 
+from bot.valkey import EmbeddedValkey
 from tests.cli import program
-from tests.fake_telegram import FakeTelegram
+from tests.fake_telegram import FakeTelegram, Fault
 from tests.telegram.conftest import RunBot
 
 FindProblems = Callable[..., Awaitable[str]]
@@ -56,7 +57,27 @@ async def test_each_problem_is_named_with_its_remedy(
         assert "@BotFather" in await find_problems(TELEGRAM_TOKEN=unknown_token)
         public_url = "https://bot.example.org"
         assert "restart the bot" in await find_problems(CODEMOJEX_PUBLIC_URL=public_url)
-        assert "send /start" in await find_problems(CODEMOJEX_OPERATOR_CHAT="17")
         assert "connect more" in await find_problems(CODEMOJEX_REDIS_REPLICAS="1")
         assert "start it" in await find_problems(DATABASE_URL="postgresql://bot@127.0.0.1:1/game")
     await redis.config_set("appendonly", "no")
+
+
+@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+async def test_one_run_names_several_problems(
+    find_problems: FindProblems, telegram: FakeTelegram, tmp_path: Path
+) -> None:
+    telegram.faults.append(Fault("getMe", date="Thu, 01 Jan 2026 00:00:00 GMT"))
+    options = {"appendfsync": "everysec", "maxmemory": "1"}
+    with EmbeddedValkey(tmp_path / "full", options=options) as server:
+        problems = await find_problems(
+            REDIS_URL=server.url,
+            CODEMOJEX_OPERATOR_CHAT="17",
+            CODEMOJEX_PUBLIC_URL="https://bot.example.org",
+            CODEMOJEX_LISTN="127.0.0.1:8080",
+        )
+    assert "CODEMOJEX_LISTN is not a setting" in problems
+    assert "useless without CODEMOJEX_LISTEN" in problems
+    assert "appendfsync always" in problems
+    assert "check its maxmemory" in problems
+    assert "of Telegram differ" in problems
+    assert "send /start" in problems

@@ -22,6 +22,7 @@ class Fault:
         delay_ms: answer so much later; an hour is as good as never.
         drip_ms: pause so long after each byte of the answer.
         drops: reset the connection instead of answering.
+        date: the Date header of the answer.
     """
 
     method: str = ""
@@ -34,3 +35,4 @@ class Fault:
     delay_ms: int = 0
     drip_ms: int = 0
     drops: bool = False
+    date: str = ""

@@ -89,7 +89,10 @@ class Server:
         self._telegram.calls[method, status] += 1
         body = fault.body or to_json(answer).encode()
         kind = "text/html" if fault.body else "application/json"
-        head = f"HTTP/1.1 {status} -\r\nContent-Type: {kind}\r\nContent-Length: {len(body)}\r\n\r\n"
+        head = f"HTTP/1.1 {status} -\r\nContent-Type: {kind}\r\nContent-Length: {len(body)}\r\n"
+        if fault.date:
+            head += f"Date: {fault.date}\r\n"
+        head += "\r\n"
         await self._write(head.encode() + body, fault, writer)
 
     def _find_fault(self, method: str, parameters: Json) -> Fault:
