@@ -47,6 +47,7 @@ async def test_the_guide_leads_to_a_service_and_back_to_an_old_version(tmp_path:
     program = tmp_path / "codemojex"
     program.mkdir()
     (program / ".venv").symlink_to(sys.prefix)
+    (tmp_path / "before-upgrade.zip").touch()  # from an earlier upgrade
     commands = read_commands("From a token to a service") + read_commands("Upgrade")
     async with FakeTelegram() as telegram:
         script = STUBS + commands.replace("123456:ABC-DEF", telegram.token)
