@@ -7,7 +7,7 @@ from rich import filesize
 
 from bot.texts.render import Writer
 
-_LAST_BACKUP: Final = "codemojex:backup"
+_LAST_BACKUP: Final = "{codemojex}:backup"
 
 
 async def record_backup(redis: Redis, size_bytes: int) -> None:

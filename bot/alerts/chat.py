@@ -22,9 +22,9 @@ from engine.game.days import DAY_MS
 from engine.service.services import repeat
 
 CHECK_S: Final = 15
-REPORTER: Final = "codemojex:alerts:reporter"
+REPORTER: Final = "{codemojex}:alerts:reporter"
 _LEASE_S: Final = 60
-_REPORTED: Final = "codemojex:alerts:reported"
+_REPORTED: Final = "{codemojex}:alerts:reported"
 """A hash: 1 for each open alert, and in ``_NIGHT`` the day of the last line about backups."""
 _NIGHT: Final = "night"
 _NIGHT_MS: Final = 4 * 3_600_000

@@ -8,7 +8,7 @@ from bot.web.health import STALE_MS, Health, find_fault
 from engine.service.services import Services
 from engine.store.outbox import oldest_message_ms
 
-_EVENTS: Final = "codemojex:alerts:events"
+_EVENTS: Final = "{codemojex}:alerts:events"
 """A hash: when any process last saw each event."""
 _MINUTE_MS: Final = 60_000
 _SMALL_BACKLOG: Final = 100

@@ -128,7 +128,7 @@ async def _check_persistence(report: _Report, redis: Redis, server: dict[str, An
 
 async def _check_redis_writable(report: _Report, redis: Redis) -> None:
     try:
-        await redis.set("codemojex:tried", 1)
+        await redis.set("{codemojex}:tried", 1)
     except ResponseError as error:
         report.complain(f"Redis refuses to write ({error}); check its maxmemory and its disk")
     else:
