@@ -111,6 +111,10 @@ class Services:
     async def run_heartbeat(self, stop: asyncio.Event) -> None:
         """Renew this process's node number and read the queue's clock until ``stop``."""
         await repeat(self._renew_node, _SYNC_S, stop)
+        # The number stays leased, but ``count_processes`` no longer counts this process.
+        with contextlib.suppress(RedisError, OSError, RuntimeError):  # the lease ends by itself
+            async with asyncio.timeout(1):
+                await self.redis.set(f"{_NODE_KEY}:{self.ids.node}", "", ex=_NODE_LEASE_S)
 
     async def _renew_node(self) -> None:
         await self.redis.set(f"{_NODE_KEY}:{self.ids.node}", self.roles, ex=_NODE_LEASE_S)

@@ -60,6 +60,7 @@ async def test_each_problem_is_named_with_its_remedy(
         assert "connect more" in await find_problems(CODEMOJEX_REDIS_REPLICAS="1")
         assert "start it" in await find_problems(DATABASE_URL="postgresql://bot@127.0.0.1:1/game")
     await redis.config_set("appendonly", "no")
+    assert "start `codemojex up`" in await find_problems()
 
 
 @pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
