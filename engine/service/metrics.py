@@ -4,7 +4,13 @@ import collections
 from functools import partial
 from typing import Final
 
-from prometheus_client import CollectorRegistry, Counter, Histogram, disable_created_metrics
+from prometheus_client import (
+    CollectorRegistry,
+    Counter,
+    Histogram,
+    ProcessCollector,
+    disable_created_metrics,
+)
 
 _GUESSES: Final = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000)
 _SECONDS: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300)
@@ -14,6 +20,7 @@ class Metrics:
     def __init__(self) -> None:
         disable_created_metrics()  # type: ignore[no-untyped-call] # a second series for each counter
         self.registry = CollectorRegistry()
+        ProcessCollector(registry=self.registry)  # memory and processor time, on Linux
         self.scored_by_room: collections.Counter[str] = collections.Counter()
         """Since ``status.record_scored_counts`` last ran."""
         counter = partial(Counter, namespace="codemojex", registry=self.registry)

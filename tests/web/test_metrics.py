@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import signal
+import sys
 import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -81,6 +82,8 @@ async def test_alerts_and_dashboard_ask_for_figures_that_exist(
     alerts = (deploy / "prometheus/alerts.yml").read_text()
     dashboard = (deploy / "grafana/codemojex.json").read_text()
     asked = re.findall(r"\bcodemojex_[a-z_]+?(?=_bucket|\b)", alerts + dashboard)
+    if sys.platform == "linux":
+        asked += re.findall(r"\bprocess_\w+", dashboard)
     assert set(asked) <= figures
 
 
