@@ -142,7 +142,7 @@ async def measure_conditions(health: Health) -> Conditions:
     """Measure only the servers while a server fails: the other alerts would be its consequences."""
     services = health.services
     refusals = await health.try_servers()
-    redis_fault = await find_fault(services.redis.ping())
+    redis_fault = await find_fault(services.redis.describe_primaries())
     database_fault = await find_fault(_are_messages_late(services))
     conditions = {Alert.REDIS_DOWN: bool(redis_fault), Alert.DATABASE_DOWN: bool(database_fault)}
     if not redis_fault:

@@ -9,7 +9,7 @@ from typing import Any, Final, cast
 
 import typer
 from redis.asyncio import Redis
-from redis.exceptions import ResponseError
+from redis.exceptions import RedisError, ResponseError
 from telegram import Bot
 from telegram.error import InvalidToken, TelegramError
 
@@ -18,9 +18,11 @@ from bot.alerts.chat import check_operator_chat
 from bot.cli.servers import find_servers
 from bot.errors import ProgramError, UnknownTokenError
 from bot.logs import configure_logs
+from bot.queues import build_guess_queues, build_message_queues
 from bot.settings import Settings, find_unknown_variables, load_settings, refuse_misspelt
 from bot.telegram.api import READ_GROUPS, AiohttpRequest, open_bot
 from bot.web.webhook import PATH
+from engine.lanes import SharedRedis
 from engine.service.services import count_processes
 from migrations.schema import WrongSchemaError
 
@@ -64,6 +66,8 @@ def doctor() -> None:
                 await check
             except (ProgramError, WrongSchemaError) as error:
                 report.complain(str(error))
+            except RedisError as error:
+                report.complain(f"Redis doesn't answer ({error}); see whether all its nodes run")
 
     asyncio.run(check_all())
     if report.has_problems:
@@ -85,11 +89,10 @@ async def _check_database(report: _Report, settings: Settings) -> None:
 
 async def _check_redis(report: _Report, settings: Settings, redis_url: str) -> None:
     async with runtime.open_redis(redis_url) as redis:
-        server = await redis.info()
-        seconds, _ = await redis.time()
-        _check_clock(report, "Redis", seconds)
-        await _check_persistence(report, redis, server)
-        await _check_redis_writable(report, redis)
+        # Building the queues opens the clients for the other nodes of a cluster.
+        build_guess_queues(redis, settings, settings.partitions)
+        build_message_queues(redis, settings.partitions)
+        await _check_primaries(report, redis)
         processes = await count_processes(redis)
         if processes["bot"] and processes["worker"]:
             report.approve(f"running bots: {processes['bot']}, workers: {processes['worker']}")
@@ -97,6 +100,19 @@ async def _check_redis(report: _Report, settings: Settings, redis_url: str) -> N
             report.complain("no bot or no worker runs; start `codemojex up`, or one of each")
         await runtime.check_replicas(redis, settings.redis_replicas)
         report.approve(f"Redis has enough replicas ({settings.redis_replicas} needed)")
+
+
+async def _check_primaries(report: _Report, redis: SharedRedis) -> None:
+    checked = set()
+    for tag, client in redis.clients.items():
+        server = await client.info()
+        if server["run_id"] in checked:
+            continue
+        checked.add(server["run_id"])
+        seconds, _ = await client.time()
+        _check_clock(report, "Redis", seconds)
+        await _check_persistence(report, client, server)
+        await _check_redis_writable(report, client, tag)
 
 
 def _check_clock(report: _Report, server: str, server_time_s: float) -> None:
@@ -126,9 +142,9 @@ async def _check_persistence(report: _Report, redis: Redis, server: dict[str, An
         report.complain(f"{name} loses guesses in a power cut; set appendfsync always there")
 
 
-async def _check_redis_writable(report: _Report, redis: Redis) -> None:
+async def _check_redis_writable(report: _Report, redis: Redis, tag: str) -> None:
     try:
-        await redis.set("{codemojex}:tried", 1)
+        await redis.set(f"{{{tag}}}:tried", 1)
     except ResponseError as error:
         report.complain(f"Redis refuses to write ({error}); check its maxmemory and its disk")
     else:

@@ -189,15 +189,16 @@ async def test_old_and_dead_guesses_are_found_and_a_pause_is_no_alert(
     await room.post("/newgame")
     await room.post(await room.wrong())
     assert await find_alerts(health) == set()
-    later_us = await services.guesses.now_us() + 121_000_000
+    (lanes,) = services.guesses.queues
+    later_us = await lanes.now_us() + 121_000_000
     await redis.hset("emq:{cm}:state", "clock", later_us)
     await services.clock.sync()
     late = {Alert.MESSAGES_LATE}
     assert await find_alerts(health) == late | {Alert.LONG_WAIT, Alert.SMALL_BACKLOG_OLD}
-    await services.guesses.pause_queue()
+    await lanes.pause_queue()
     assert await find_alerts(health) == late
-    await services.guesses.resume_queue()
+    await lanes.resume_queue()
     for _ in range(5):
         (job,) = await claim(services, 1)
-        await services.guesses.retry(job, "a bug", delay_ms=0)
+        await lanes.retry(job, "a bug", delay_ms=0)
     assert await find_alerts(health) == late | {Alert.DEAD_JOBS}
