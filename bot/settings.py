@@ -1,6 +1,7 @@
 """Reads the settings: environment variables and the file ``.env``. No other module reads them."""
 
 import difflib
+import getpass
 import hashlib
 import os
 import re
@@ -14,6 +15,7 @@ from pydantic_settings import BaseSettings, SettingsConfigDict
 from redis.asyncio import ConnectionPool
 
 from bot.errors import ProgramError
+from engine.game.model import Levers
 from engine.store.database import parse_database_url
 
 PREFIX: Final = "CODEMOJEX_"
@@ -135,6 +137,10 @@ class Settings(BaseSettings):
         return f"{address.hostname or 'localhost'}:{address.port or 6379}"
 
     @property
+    def default_levers(self) -> Levers:
+        return Levers(1, self.room_ceiling, self.room_cap, self.player_cap)
+
+    @property
     def webhook_secret(self) -> str:
         """The secret that Telegram sends with each update."""
         return hashlib.sha256(f"webhook {self.token}".encode()).hexdigest()
@@ -143,6 +149,14 @@ class Settings(BaseSettings):
     def page_key(self) -> bytes:
         """The key that signs links to pages of rooms, and sessions there."""
         return hashlib.sha256(f"page {self.token}".encode()).digest()
+
+
+def find_login_name() -> str:
+    """Return the name of the person who runs this command, also after ``sudo``."""
+    try:
+        return os.environ.get("SUDO_USER") or getpass.getuser()
+    except (KeyError, OSError):  # the user of a container has no name
+        return f"user {os.getuid()}"
 
 
 def load_env_file() -> None:

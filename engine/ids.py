@@ -14,6 +14,7 @@ ChatId = NewType("ChatId", str)
 RoundId = NewType("RoundId", str)
 JobId = NewType("JobId", str)
 MessageId = NewType("MessageId", str)
+ActionId = NewType("ActionId", str)
 EmojiSetId = NewType("EmojiSetId", str)
 
 ROOM: Final = "ROM"
@@ -22,6 +23,7 @@ CHAT: Final = "CHT"
 ROUND: Final = "GAM"
 JOB: Final = "JOB"
 MESSAGE: Final = "NOT"
+ACTION: Final = "ACT"
 EMOJI_SET: Final = "EMS"
 
 EPOCH_MS: Final = 1_704_067_200_000  # 2024-01-01T00:00:00Z

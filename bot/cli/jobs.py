@@ -1,6 +1,5 @@
 """``codemojex drain``, ``dead`` and ``audit``: the guesses in the queue."""
 
-from collections import Counter
 from typing import Annotated, Any
 
 import typer
@@ -8,19 +7,19 @@ import typer
 from bot.cli.servers import (
     ROOM_ARGUMENT,
     AsJson,
-    format_age,
-    format_title,
-    get_room,
+    find_operator,
     parse_room,
     print_result,
     run_on_servers,
 )
 from bot.errors import ProgramError
-from engine.ids import PLAYER, RoomId, check
+from bot.texts.operators import format_age, format_title
+from engine.ids import PLAYER, PlayerId, RoomId, check
 from engine.lanes import State
-from engine.service.guesses import GuessPayload
+from engine.service import operators
 from engine.service.maintenance import LEVERS_SYNCED
 from engine.service.services import Services
+from engine.service.status import count_waiting, get_room, list_waiting_players
 from engine.store.rooms import get_rooms
 
 
@@ -32,19 +31,20 @@ def drain(
 ) -> None:
     """Delete the guesses that wait in a room, after showing how many each player has."""
     id_ = parse_room(room)
+    player_id = None
     if player is not None:
-        check(player, kind=PLAYER, argument="--player")
+        player_id = PlayerId(check(player, kind=PLAYER, argument="--player"))
 
     async def describe(services: Services) -> str:
         title = format_title((await get_room(services, id_)).title)
-        jobs = await services.guesses.of(id_).browse(State.WAITING, id_, 100_000)
-        players = Counter(f"{job.lane} {GuessPayload.decode(job.payload).name}" for job in jobs)
-        lines = [f"{count:>7,}  {name}" for name, count in players.most_common(10)]
-        lines.append(f"{len(jobs):,} guesses wait in {title}.")
+        players = await list_waiting_players(services, id_)
+        waiting = await count_waiting(services, id_)
+        lines = [f"{each.waiting:>7,}  {each.id} {each.name}" for each in players]
+        lines.append(f"{waiting:,} guesses wait in {title}.")
         return "\n".join(lines)
 
     async def delete(services: Services) -> int:
-        return await services.guesses.of(id_).drain(id_, player)
+        return await operators.drain(services, find_operator(), id_, player_id)
 
     if not yes:
         typer.echo(run_on_servers(describe))
@@ -66,10 +66,10 @@ def dead(
     if redrive and delete:
         raise ProgramError("give either --redrive or --delete", 2)
     if redrive:
-        count = run_on_servers(lambda services: services.guesses.redrive())
+        count = run_on_servers(lambda services: operators.redrive(services, find_operator()))
         typer.echo(f"{count} guesses are tried again.")
     elif delete:
-        count = run_on_servers(lambda services: services.guesses.delete_dead())
+        count = run_on_servers(lambda services: operators.delete_dead(services, find_operator()))
         typer.echo(f"{count} guesses deleted.")
     else:
         guesses = run_on_servers(_read_dead)

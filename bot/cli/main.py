@@ -17,6 +17,7 @@ from bot.errors import ProgramError
 from bot.logs import configure_logs
 from bot.settings import load_env_file
 from engine.ids import BadId
+from engine.service.levers import BadLeverError
 from engine.service.operators import UnknownPlanError
 from engine.service.requests import UnknownRoomError
 from migrations.schema import WrongSchemaError
@@ -34,6 +35,7 @@ _FUNCTIONS: Final = {
     "drain": "bot.cli.jobs:drain",
     "dead": "bot.cli.jobs:dead",
     "audit": "bot.cli.jobs:audit",
+    "history": "bot.cli.history:history",
     "doctor": "bot.cli.doctor:doctor",
     "backup": "bot.cli.backup:backup",
     "restore": "bot.cli.backup:restore",
@@ -73,7 +75,7 @@ def main() -> None:
         app()
     except ProgramError as error:
         _exit(str(error), error.exit_code)
-    except (BadId, UnknownRoomError, UnknownPlanError) as error:
+    except (BadId, BadLeverError, UnknownRoomError, UnknownPlanError) as error:
         _exit(str(error), 2)
     except WrongSchemaError as error:
         _exit(str(error), 1)

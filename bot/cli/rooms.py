@@ -12,7 +12,8 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from bot.cli.servers import AsJson, format_age, format_title, run_on_servers
+from bot.cli.servers import AsJson, run_on_servers
+from bot.texts.operators import format_age, format_title
 from engine.lanes import Stats
 from engine.service.services import Services, count_processes
 from engine.service.status import RoomStatus, list_busiest_rooms

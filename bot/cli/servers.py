@@ -10,15 +10,11 @@ from rich.console import Console
 from bot.errors import ProgramError
 from bot.logs import configure_logs
 from bot.runtime import database_url, open_services
-from bot.settings import Settings, load_settings, refuse_misspelt
-from bot.texts.names import clean_name
-from bot.texts.render import Writer
+from bot.settings import Settings, find_login_name, load_settings, refuse_misspelt
 from bot.valkey import find_running_valkey
-from engine.game.model import Room
 from engine.ids import ROOM, RoomId, check
-from engine.service.requests import UnknownRoomError
 from engine.service.services import Services, describe_error, is_outage
-from engine.store.rooms import get_rooms
+from engine.store.history import Operator
 
 T = TypeVar("T")
 
@@ -73,23 +69,5 @@ def parse_room(text: str) -> RoomId:
     return RoomId(check(text, kind=ROOM, argument="ROOM"))
 
 
-async def get_room(services: Services, id_: RoomId) -> Room:
-    async with services.database.reading() as sql:
-        rooms = await get_rooms(sql, [id_])
-    if id_ not in rooms:
-        raise UnknownRoomError(id_)
-    return rooms[id_]
-
-
-def format_title(title: str) -> str:
-    """Return a chat's title without characters that could disturb a terminal."""
-    if not title:
-        return "private chat"
-    return clean_name(title, None, 0)
-
-
-def format_age(age_ms: int) -> str:
-    """Return a time like ``40 s`` or ``120 ms``."""
-    if age_ms < 1_000:
-        return f"{age_ms} ms"
-    return Writer().write_duration(age_ms)
+def find_operator() -> Operator:
+    return Operator(find_login_name(), "terminal")

@@ -334,9 +334,14 @@ class Lanes:
             redriven += await self._run("redrive", *portion)
         return redriven
 
-    async def delete_dead(self) -> int:
-        """Delete all dead jobs; returns how many they were."""
-        return await self._delete(None, None, State.DEAD)
+    async def delete_dead(self, job_ids: Iterable[str]) -> int:
+        """Delete the given jobs if they are dead; returns how many were."""
+        entries = await self._read_entries(State.DEAD)
+        dead = {find_job_id(entry, State.DEAD) for entry in entries}
+        deleted = 0
+        for portion in _split(dead.intersection(job_ids)):
+            deleted += await self._run("drain", "", *portion)
+        return deleted
 
     async def delete_jobs(self) -> None:
         """Delete the jobs of all groups, in every state. No other process may use the queue."""
@@ -353,7 +358,7 @@ class Lanes:
         """
         return [found.decode() for found in await self._run("audit", int(repair))]
 
-    async def _delete(self, group: str | None, lane: str | None, *states: State) -> int:
+    async def _delete(self, group: str, lane: str | None, *states: State) -> int:
         deleted = 0
         for state in states:
             for entries in _split(await self._read_entries(state, group)):

@@ -87,11 +87,11 @@ class Partitions:
         renewals = [lanes.extend(own, lease_ms) for lanes, own in self._split(jobs)]
         return list(chain.from_iterable(await asyncio.gather(*renewals)))
 
-    async def redrive(self) -> int:
-        return sum([await lanes.redrive() for lanes in self.queues])
+    async def redrive(self, job_ids: Collection[str]) -> int:
+        return sum([await lanes.redrive(job_ids) for lanes in self.queues])
 
-    async def delete_dead(self) -> int:
-        return sum([await lanes.delete_dead() for lanes in self.queues])
+    async def delete_dead(self, job_ids: Collection[str]) -> int:
+        return sum([await lanes.delete_dead(job_ids) for lanes in self.queues])
 
     async def audit(self, *, repair: bool = False) -> list[str]:
         differences = []

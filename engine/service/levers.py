@@ -1,10 +1,53 @@
-"""Brings a room's ceiling, weight, caps and pause from its row into the queue."""
+"""Reads a room's ceiling, weight, caps and pause, and brings them from its row into the queue."""
 
-from engine.game.model import Room
+import re
+from dataclasses import fields
+from typing import NamedTuple
+
+from engine.game.model import Levers, Room
 from engine.ids import RoomId
 from engine.lanes import Lanes
 from engine.service.services import Services
 from engine.store.rooms import get_rooms
+
+
+class BadLeverError(Exception):
+    def __init__(self, text: str) -> None:
+        super().__init__(
+            f"{text!a} is no lever; write a number from 1 to 1000000, or none for the default"
+        )
+
+
+def parse_lever(text: str) -> int | None:
+    """Read a number, or ``none`` for the default."""
+    if text == "none":
+        return None
+    if not re.fullmatch("[0-9]{1,7}", text) or not 1 <= int(text) <= 1_000_000:
+        raise BadLeverError(text)
+    return int(text)
+
+
+class LeverInForce(NamedTuple):
+    """The value of a lever, and where it is set."""
+
+    value: int
+    source: str
+
+
+def find_room_levers(room: Room, defaults: Levers) -> dict[str, LeverInForce]:
+    sources = {"room": room.own_levers, f"plan {room.plan}": room.plan_levers, "default": defaults}
+    return find_levers_in_force(sources)
+
+
+def find_levers_in_force(sources: dict[str, Levers]) -> dict[str, LeverInForce]:
+    """Return each lever from the first source that sets it."""
+    found: dict[str, LeverInForce] = {}
+    for lever in fields(Levers):
+        for source, levers in sources.items():
+            value = getattr(levers, lever.name)
+            if value is not None:
+                found.setdefault(lever.name, LeverInForce(value, source))
+    return found
 
 
 async def sync_levers(services: Services, room_id: RoomId) -> None:

@@ -1,20 +1,24 @@
 """Tells operators the backlog and the share of each room, and why its guesses wait."""
 
 import json
+import sys
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
 from engine.game.model import Room
-from engine.ids import RoomId
-from engine.lanes import GroupStats, Stats
+from engine.ids import PlayerId, RoomId
+from engine.lanes import GroupStats, Record, State, Stats
+from engine.service.requests import UnknownRoomError
 from engine.service.services import Services
-from engine.store.rooms import get_rooms
+from engine.store.rooms import get_player_names, get_rooms
 
 _SCORED: Final = "{codemojex}:scored"
 """How many guesses of each room a worker scored, in pieces of a few seconds."""
 _WINDOW_MS: Final = 60_000
+_MAX_COUNTED: Final = 100_000
+"""Redis answers no other client while it reads the jobs of a room."""
 
 
 async def record_scored_counts(services: Services) -> None:
@@ -112,3 +116,56 @@ def _find_block(stats: Stats, group: GroupStats, room: Room | None) -> str | Non
     if group.waiting and group.in_flight >= group.ceiling:
         return "at its ceiling"
     return None
+
+
+async def get_room(services: Services, room_id: RoomId) -> Room:
+    async with services.database.reading() as sql:
+        rooms = await get_rooms(sql, [room_id])
+    if room_id not in rooms:
+        raise UnknownRoomError(room_id)
+    return rooms[room_id]
+
+
+@dataclass(frozen=True, slots=True)
+class WaitingPlayer:
+    id: PlayerId
+    name: str
+    waiting: int
+
+
+async def list_waiting_players(services: Services, room_id: RoomId) -> list[WaitingPlayer]:
+    """List the ten players who have most guesses waiting in a room."""
+    counts = await _count_waiting_by_player(services, room_id)
+    busiest = dict(counts.most_common(10))
+    async with services.database.reading() as sql:
+        names = await get_player_names(sql, busiest)
+    players = []
+    for player, waiting in busiest.items():
+        players.append(WaitingPlayer(player, names.get(player, player), waiting))
+    return players
+
+
+async def count_waiting(services: Services, room_id: RoomId, player: PlayerId | None = None) -> int:
+    """Count the guesses that wait for their turn or for another attempt."""
+    if player is not None:
+        counts = await _count_waiting_by_player(services, room_id)
+        return counts[player]
+    depth = await services.guesses.of(room_id).depth(room_id)
+    return depth.waiting + depth.scheduled
+
+
+async def _count_waiting_by_player(services: Services, room_id: RoomId) -> Counter[PlayerId]:
+    counts: Counter[PlayerId] = Counter()
+    for state in (State.WAITING, State.SCHEDULED):
+        jobs = await services.guesses.of(room_id).browse(state, room_id, _MAX_COUNTED)
+        counts.update(PlayerId(job.lane) for job in jobs)
+    return counts
+
+
+async def read_dead_by_room(services: Services) -> dict[RoomId, list[Record]]:
+    """Read all dead guesses, each room's in the order of their deaths."""
+    dead: dict[RoomId, list[Record]] = {}
+    for lanes in services.guesses.queues:
+        for job in await lanes.browse(State.DEAD, count=sys.maxsize):
+            dead.setdefault(RoomId(job.group), []).append(job)
+    return dead

@@ -17,6 +17,7 @@ from engine.store.tables import (
     daily_visits,
     deletions,
     guesses,
+    history,
     outbox,
     players,
     rooms,
@@ -185,7 +186,7 @@ async def _hand_over_some_rows(sql: Connection, player: PlayerId, successor: Pla
         change = update(rounds).where(rounds.c.id.in_(_IDS))
         await sql.execute(change.values(winner=successor), {"ids": won})
         return True
-    for table in (daily_visits, daily_results):  # a player has few of these
+    for table in (daily_visits, daily_results, history):  # a player has few of these
         await sql.execute(update(table).where(table.c.player == player).values(player=successor))
     return False
 

@@ -302,6 +302,12 @@ async def find_player(sql: Connection, account_ref: int) -> PlayerId | None:
     return (await sql.execute(query)).scalar()
 
 
+async def get_player_names(sql: Connection, player_ids: Collection[str]) -> dict[str, str]:
+    query = select(players.c.id, players.c.name).where(players.c.id.in_(bindparam("player_ids")))
+    found = await sql.execute(query, {"player_ids": list(player_ids)})
+    return {row.id: row.name for row in found}
+
+
 async def save_player(sql: Connection, account: Account, mint: Mint) -> PlayerId:
     """Create the player of an account, or save its new name."""
     row = {"id": mint(PLAYER), "account_ref": account.account_ref, "name": account.name}

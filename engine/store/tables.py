@@ -110,6 +110,23 @@ global_pause: Final = Table(
     "global_pause", metadata, _big("since_ms", primary_key=True, autoincrement=False)
 )
 
+# The audit trail. It has ids and no names of players or chats, and it outlasts deleted rooms.
+# ``before`` and ``after`` are JSON objects.
+history: Final = Table(
+    "history",
+    metadata,
+    _id("id", primary_key=True),
+    _big("at_ms"),
+    _text("operator"),
+    _text("tool"),
+    _text("verb"),
+    _text("target"),
+    _id("player", nullable=True),
+    _text("before"),
+    _text("after"),
+    Index(None, "target", "id"),
+)
+
 players: Final = Table(
     "players",
     metadata,

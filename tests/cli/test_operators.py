@@ -20,8 +20,7 @@ from engine.service.services import Outcome, Services
 from engine.store.tables import chats
 from tests.cli import program
 from tests.cli.program import Done
-from tests.service.room import BEN, Room, claim, score_all, unsent
-from tests.waiting import wait_until
+from tests.service.room import BEN, Room, bury_all, claim, score_all, unsent
 
 Run = Callable[..., Awaitable[Done]]
 
@@ -176,9 +175,7 @@ async def test_what_was_given_up_is_listed_with_its_error_and_tried_again(
     services: Services, codemojex: Run
 ) -> None:
     await start(services, -1, 1)
-    for _ in range(5):
-        (job,) = await wait_until(lambda: claim(services), "the guess is due")
-        await services.guesses.of(job.group).retry(job, "no such luck", delay_ms=0)
+    await bury_all(services, "no such luck")
     (guess,) = await read(codemojex, "dead")
     assert (guess["title"], guess["error"]) == ("Chat 1", "no such luck")
     await codemojex("dead", "--redrive")
@@ -188,12 +185,35 @@ async def test_what_was_given_up_is_listed_with_its_error_and_tried_again(
 async def test_dead_guesses_can_be_deleted(services: Services, codemojex: Run) -> None:
     """If its round is gone, a guess dies again after each ``--redrive``."""
     await start(services, -1, 1)
-    for _ in range(5):
-        (job,) = await wait_until(lambda: claim(services), "the guess is due")
-        await services.guesses.of(job.group).retry(job, "its round is gone", delay_ms=0)
+    await bury_all(services, "its round is gone")
     assert (await codemojex("dead", "--delete")).out == "1 guesses deleted.\n"
     assert await read(codemojex, "dead") == []
     assert await score_all(services) == 0
+
+
+async def test_history_says_who_changed_what_in_the_terminal(
+    services: Services, codemojex: Run
+) -> None:
+    room, id_ = await start(services, -1, 2)
+    await bury_all(services, "no such luck")
+    await room.post(await room.wrong(2))
+    commands = ["set gold --cap 3", "set gold --cap 4", f"set {id_} --plan gold", "pause --all"]
+    commands += [f"pause {id_}", "dead --redrive", f"drain {id_} --yes"]
+    for command in commands:
+        await codemojex(*command.split(), USER="codemojex", SUDO_USER="olga")
+    lines = (await codemojex("history")).out.splitlines()
+    assert [line.partition(" UTC  olga (terminal)  ")[2] for line in lines] == [
+        "set plan gold  cap: none -> cap: 3",
+        "set plan gold  cap: 3 -> cap: 4",
+        f"set {id_}  plan: none -> plan: gold",
+        "pause all rooms  paused: no -> paused: yes",
+        f"pause {id_}  paused: no -> paused: yes",
+        f"redrive {id_}  dead: 2 -> dead: 0",
+        f"drain {id_}  waiting: 3 -> waiting: 0",
+    ]
+    of_room = await read(codemojex, "history", id_)
+    assert len(of_room) == 4
+    assert (await room.round()).opened_ms < of_room[0]["at_ms"] < services.clock.now_ms()
 
 
 async def test_audit_finds_and_mends_what_was_changed_by_hand(

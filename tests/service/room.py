@@ -16,6 +16,7 @@ from engine.service.requests import Request
 from engine.service.scoring import score_guesses
 from engine.service.services import Outcome, Services
 from engine.service.views import Board, read_board
+from engine.store.history import Operator
 from engine.store.outbox import OutgoingMessage, get_messages
 from engine.store.rooms import find_rooms
 from engine.store.rounds import find_open_rounds, newest_round
@@ -24,6 +25,7 @@ from engine.store.tables import outbox
 M = TypeVar("M")
 
 ANA, BEN, MIRA = Account(1, "Ana"), Account(2, "Ben"), Account(3, "Mira")
+OLGA = Operator("Olga", "terminal")
 
 
 class Room:
@@ -112,6 +114,13 @@ async def score_all(services: Services) -> int:
         await services.guesses.complete(jobs)
         scored += len(jobs)
     return scored
+
+
+async def bury_all(services: Services, error: str) -> None:
+    """Let all waiting guesses fail until they are dead."""
+    while jobs := await claim(services):
+        for job in jobs:
+            await services.guesses.of(job.group).retry(job, error, delay_ms=0)
 
 
 async def unsent(services: Services) -> list[OutgoingMessage]:

@@ -21,7 +21,7 @@ from engine.service.operators import set_plan, set_room_levers, set_room_pause
 from engine.service.scoring import score_guesses
 from engine.service.services import Outcome, Services, is_outage
 from engine.store.tables import guesses, rounds
-from tests.service.room import BEN, Room, claim, score_all, unsent
+from tests.service.room import BEN, OLGA, Room, claim, score_all, unsent
 from tests.waiting import wait_until
 
 
@@ -120,13 +120,13 @@ async def test_a_redis_that_lost_everything_gets_levers_and_messages_again(room:
     await room.post("/newgame")
     await maintenance.restore_messages_and_levers()
     room_id = (await room.round()).room
-    await set_plan(services, "gold", {"ceiling": 3, "weight": 2})
-    await set_room_levers(services, room_id, {"plan": "gold"})
-    await set_room_pause(services, room_id, is_paused=True)
+    await set_plan(services, OLGA, "gold", {"ceiling": 3, "weight": 2})
+    await set_room_levers(services, OLGA, room_id, {"plan": "gold"})
+    await set_room_pause(services, OLGA, room_id, is_paused=True)
     await services.redis.flushall()
     await maintenance.restore_messages_and_levers()
     await services.messages.wait(1)
-    await set_room_pause(services, room_id, is_paused=False)
+    await set_room_pause(services, OLGA, room_id, is_paused=False)
     for number in range(5):
         await room.post(await room.wrong(number), BEN)
     assert len(await claim(services)) == 3, "the plan's ceiling is in force again"
@@ -138,12 +138,12 @@ async def test_a_weight_that_is_taken_back_while_a_guess_comes_in_is_gone(
     services = room.services
     await room.post("/newgame")
     room_id = (await room.round()).room
-    await set_room_levers(services, room_id, {"weight": 3})
+    await set_room_levers(services, OLGA, room_id, {"weight": 3})
     lanes = services.guesses.of(room_id)
     enqueue = lanes.enqueue
 
     async def enqueue_later(*args: Any, **options: Any) -> Admission:
-        await set_room_levers(services, room_id, {"weight": None})
+        await set_room_levers(services, OLGA, room_id, {"weight": None})
         return await enqueue(*args, **options)
 
     monkeypatch.setattr(lanes, "enqueue", enqueue_later)

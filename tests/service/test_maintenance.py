@@ -15,7 +15,7 @@ from engine.service.services import Services, repeat
 from engine.store.rooms import find_rooms_to_sync
 from engine.store.statements import insert_new
 from engine.store.tables import chats, rooms
-from tests.service.room import Room
+from tests.service.room import OLGA, Room
 from tests.waiting import wait_until
 
 PassTime = Callable[[int], None]
@@ -61,7 +61,7 @@ async def test_rounds_end_while_the_levers_of_many_rooms_are_restored(
     room: Room, pass_time: PassTime
 ) -> None:
     services = room.services
-    await set_plan(services, "gold", {"ceiling": 3})
+    await set_plan(services, OLGA, "gold", {"ceiling": 3})
     await _create_rooms_on_plan(services, "gold", 2_000)
     await room.post("/newgame 1")
     stop = asyncio.Event()

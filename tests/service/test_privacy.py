@@ -9,13 +9,16 @@ from sqlalchemy import Table, func, select
 
 from bot.texts.render import Writer
 from engine.game.messages import DeletionOffer, Profile, SealCheck, Top, Winner
-from engine.game.model import Source
+from engine.game.model import Account, Source
 from engine.service.maintenance import Maintenance
+from engine.service.operators import drain
 from engine.service.privacy import accept_deletion, continue_deletions
 from engine.service.requests import Request
 from engine.service.seals import explain_seal
 from engine.service.services import Outcome, Services
+from engine.service.status import list_waiting_players
 from engine.service.views import read_room_view
+from engine.store.history import list_history
 from engine.store.rooms import find_player
 from engine.store.tables import (
     chats,
@@ -26,7 +29,7 @@ from engine.store.tables import (
     guesses,
     standings,
 )
-from tests.service.room import ANA, BEN, MIRA, Room, score_all
+from tests.service.room import ANA, BEN, MIRA, OLGA, Room, score_all
 
 PassTime = Callable[[int], None]
 
@@ -114,9 +117,29 @@ async def test_old_rounds_can_be_read_after_their_guesses_were_deleted(
     assert (await room.messages(SealCheck))[0].codes == round_.secret
 
 
-async def _delete_ben(room: Room) -> None:
-    offer = DeletionOffer(BEN.account_ref, room.services.clock.now_ms() // 1_000 + 60)
-    request = Request(room.place, BEN, Source("press:2:99"))
+async def test_the_history_keeps_its_rows_but_nothing_of_a_deleted_player(room: Room) -> None:
+    services = room.services
+    account = Account(987_654_321, "Benedikt")
+    private_chat = Room(services, account.account_ref, is_private=True)
+    traces = {account.name, str(account.account_ref)}
+    for chat in (room, private_chat):
+        await chat.post("/newgame", account)
+        await chat.post(await chat.wrong(), account)
+        room_id = (await chat.round()).room
+        (player,) = await list_waiting_players(services, room_id)
+        await drain(services, OLGA, room_id, player.id)
+        traces.add(player.id)
+    await _delete_ben(room, account)
+    await _continue_deletions(services)
+    async with services.database.reading() as sql:
+        entries = await list_history(sql, 10)
+    assert [entry.action.before for entry in entries] == [{"waiting": 1}] * 2
+    assert [trace for trace in traces if trace in repr(entries)] == []
+
+
+async def _delete_ben(room: Room, ben: Account = BEN) -> None:
+    offer = DeletionOffer(ben.account_ref, room.services.clock.now_ms() // 1_000 + 60)
+    request = Request(room.place, ben, Source(f"press:{ben.account_ref}:99"))
     assert await accept_deletion(room.services, request, offer) is Outcome.DELETED
 
 

@@ -23,7 +23,7 @@ from engine.service.operators import set_room_levers
 from engine.service.scoring import score_guesses
 from engine.service.services import Services
 from engine.service.status import record_scored_counts
-from tests.service.room import Room, claim
+from tests.service.room import OLGA, Room, claim
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 
@@ -97,7 +97,7 @@ async def test_shares_of_all_workers_stand_beside_what_weights_are_worth(
         for number in range(4):
             await room.post(await room.wrong(number))
         ids.append((await room.round()).room)
-    await set_room_levers(services, ids[0], {"weight": 3})
+    await set_room_levers(services, OLGA, ids[0], {"weight": 3})
     await score_guesses(services, await claim(services, 4))
     await record_scored_counts(services)
     series = await scrape(services)

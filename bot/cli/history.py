@@ -1,0 +1,37 @@
+"""``codemojex history``: the audit trail."""
+
+from dataclasses import asdict
+from typing import Annotated, Final
+
+from bot.cli.servers import ROOM_ARGUMENT, AsJson, parse_room, print_result, run_on_servers
+from bot.texts.operators import format_time, format_values
+from engine.service.services import Services
+from engine.store.history import HistoryEntry, list_history
+
+_MAX_ROWS: Final = 100
+
+
+def history(room: Annotated[str | None, ROOM_ARGUMENT] = None, *, as_json: AsJson = False) -> None:
+    """Show the last 100 actions of operators, in all rooms or in one room."""
+    if room is not None:
+        parse_room(room)
+
+    async def read(services: Services) -> list[HistoryEntry]:
+        async with services.database.reading() as sql:
+            return await list_history(sql, _MAX_ROWS, room)
+
+    entries = run_on_servers(read)
+    entries.reverse()
+    data = [asdict(entry) for entry in entries]
+    lines = [_format_entry(entry) for entry in entries]
+    print_result(data, lines or ["No operator has changed anything."], as_json=as_json)
+
+
+def _format_entry(entry: HistoryEntry) -> str:
+    action = entry.action
+    operator = f"{entry.operator.name} ({entry.operator.tool})"
+    command = f"{action.verb} {action.target}"
+    if action.player is not None:
+        command += f" {action.player}"
+    change = f"{format_values(action.before)} -> {format_values(action.after)}"
+    return f"{format_time(entry.at_ms)}  {operator}  {command}  {change}"

@@ -1,0 +1,38 @@
+"""Writes values for operators, in the terminal and on their page."""
+
+from datetime import UTC, datetime
+
+from bot.texts.names import clean_name
+from bot.texts.render import Writer
+from engine.store.history import Values
+
+
+def format_title(title: str) -> str:
+    """Return a chat's title without characters that could disturb a terminal or a page."""
+    if not title:
+        return "private chat"
+    return clean_name(title, None, 0)
+
+
+def format_age(age_ms: int) -> str:
+    """Return a time like ``40 s`` or ``120 ms``."""
+    if age_ms < 1_000:
+        return f"{age_ms} ms"
+    return Writer().write_duration(age_ms)
+
+
+def format_time(at_ms: int) -> str:
+    return datetime.fromtimestamp(at_ms / 1_000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
+
+
+def format_values(values: Values) -> str:
+    """Return a text like ``ceiling: 2, plan: none``."""
+    return ", ".join(f"{name}: {_format_value(value)}" for name, value in values.items())
+
+
+def _format_value(value: int | str | None) -> str:
+    if value is None:
+        return "none"
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    return str(value)

@@ -1,0 +1,98 @@
+"""The audit trail: a row for each action of an operator."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any, Literal
+
+from sqlalchemy import Row, select
+
+from engine.ids import ActionId, PlayerId
+from engine.store.statements import Connection, insert_new
+from engine.store.tables import chats, history, rooms
+
+Values = Mapping[str, int | str | None]
+
+
+class Verb(StrEnum):
+    PAUSE = "pause"
+    RESUME = "resume"
+    SET = "set"
+    DRAIN = "drain"
+    REDRIVE = "redrive"
+    DELETE_DEAD = "delete dead"
+
+
+@dataclass(frozen=True, slots=True)
+class Operator:
+    name: str
+    tool: Literal["page", "terminal"]
+
+
+@dataclass(frozen=True, slots=True)
+class Action:
+    """``target`` is the id of a room, ``plan NAME`` or ``all rooms``.
+
+    ``player`` is set if a drain deleted only the guesses of this player.
+    """
+
+    verb: Verb
+    target: str
+    before: Values
+    after: Values
+    player: PlayerId | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class HistoryEntry:
+    """``title`` is the present title of the target's chat. It is None if there is no such room."""
+
+    id: ActionId
+    at_ms: int
+    operator: Operator
+    action: Action
+    title: str | None
+
+
+async def save_action(
+    sql: Connection, action_id: ActionId, at_ms: int, operator: Operator, action: Action
+) -> None:
+    row = {
+        "id": action_id,
+        "at_ms": at_ms,
+        "operator": operator.name,
+        "tool": operator.tool,
+        "verb": action.verb.value,
+        "target": action.target,
+        "player": action.player,
+        "before": json.dumps(action.before),
+        "after": json.dumps(action.after),
+    }
+    await insert_new(sql, history, [row])
+
+
+async def list_history(
+    sql: Connection, limit: int, target: str | None = None, older_than: str | None = None
+) -> list[HistoryEntry]:
+    """List actions, newest first. ``older_than`` is the id of an action."""
+    query = (
+        select(history, chats.c.title)
+        .select_from(history)
+        .outerjoin(rooms, rooms.c.id == history.c.target)
+        .outerjoin(chats, chats.c.id == rooms.c.chat)
+        .order_by(history.c.id.desc())
+        .limit(limit)
+    )
+    if target is not None:
+        query = query.where(history.c.target == target)
+    if older_than is not None:
+        query = query.where(history.c.id < older_than)
+    return [_build_entry(row) for row in await sql.execute(query)]
+
+
+def _build_entry(row: Row[Any]) -> HistoryEntry:
+    before = json.loads(row.before)
+    after = json.loads(row.after)
+    action = Action(Verb(row.verb), row.target, before, after, row.player)
+    return HistoryEntry(row.id, row.at_ms, Operator(row.operator, row.tool), action, row.title)
