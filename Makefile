@@ -71,6 +71,7 @@ bench: $(TOOLS) ## Measure the speed of the queue
 
 screens: $(TOOLS) ## Take the pictures in docs/screens (needs Chromium)
 	$(BIN)/python -m tests.page.screens
+	$(BIN)/python -m tests.page.console_screens
 	$(BIN)/python -m tests.telegram.screens
 
 lock: ## Update the lock files (needs uv)

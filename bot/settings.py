@@ -147,7 +147,7 @@ class Settings(BaseSettings):
 
     @property
     def page_key(self) -> bytes:
-        """The key that signs links to pages of rooms, and sessions there."""
+        """The key that signs links and sessions, of the players' and the operators' pages."""
         return hashlib.sha256(f"page {self.token}".encode()).digest()
 
 

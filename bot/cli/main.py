@@ -28,6 +28,7 @@ _FUNCTIONS: Final = {
     "bot": "bot.cli.serve:bot",
     "worker": "bot.cli.serve:worker",
     "migrate": "bot.cli.serve:migrate",
+    "console": "bot.cli.console:console",
     "rooms": "bot.cli.rooms:rooms",
     "set": "bot.cli.levers:set_levers",
     "pause": "bot.cli.levers:pause",

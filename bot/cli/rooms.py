@@ -3,7 +3,7 @@
 import asyncio
 import sys
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, replace
 from typing import Annotated, Final
 
 import typer
@@ -14,21 +14,11 @@ from rich.text import Text
 
 from bot.cli.servers import AsJson, run_on_servers
 from bot.texts.operators import format_age, format_title
-from engine.lanes import Stats
-from engine.service.services import Services, count_processes
-from engine.service.status import RoomStatus, list_busiest_rooms
-from engine.store.rooms import search_rooms
+from engine.service.overview import Overview, read_overview
+from engine.service.services import Services
+from engine.store.search import RoomFilter
 
 _MAX_ROWS: Final = 20
-
-
-@dataclass(frozen=True, slots=True)
-class _Overview:
-    bots: int
-    workers: int
-    guesses: Stats
-    messages: Stats
-    rooms: list[RoomStatus]
 
 
 def rooms(
@@ -62,24 +52,15 @@ async def _watch(services: Services, search: str) -> None:
             await asyncio.sleep(1)
 
 
-async def _read_overview(services: Services, search: str) -> _Overview:
+async def _read_overview(services: Services, search: str) -> Overview:
+    overview = await read_overview(services, RoomFilter(search), _MAX_ROWS)
     if search:
-        async with services.database.reading() as sql:
-            found = await search_rooms(sql, search, _MAX_ROWS)
-        guesses = await services.guesses.stats(0, found)
-    else:
-        guesses = await services.guesses.stats(_MAX_ROWS)
-    processes = await count_processes(services.redis)
-    return _Overview(
-        bots=processes["bot"],
-        workers=processes["worker"],
-        guesses=guesses,
-        messages=await services.messages.stats(0),
-        rooms=await list_busiest_rooms(services, guesses),
-    )
+        return overview
+    busy_rooms = [room for room in overview.rooms if room.waiting]
+    return replace(overview, rooms=busy_rooms)
 
 
-def _draw(overview: _Overview) -> Group:
+def _draw(overview: Overview) -> Group:
     guesses = overview.guesses
     summary = (
         f"Running: {overview.bots} bots, {overview.workers} workers.\nGuesses: "

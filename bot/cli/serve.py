@@ -7,6 +7,7 @@ from pathlib import Path
 
 import structlog
 import typer
+from starlette.types import ASGIApp
 from telegram import Bot
 from telegram.error import TelegramError
 
@@ -25,6 +26,7 @@ from bot.telegram.polling import LOCK_S, Poller
 from bot.telegram.updates import UpdateProcessor, publish_commands
 from bot.valkey import EmbeddedValkey
 from bot.web.app import build_app
+from bot.web.console.app import Console
 from bot.web.health import Health
 from bot.web.page.app import Page
 from bot.web.page.telegram_access import TelegramAccess
@@ -167,9 +169,7 @@ async def serve_telegram(
             _add_receivers(parts, settings, services, telegram, processor)
         await _add_alerts(parts, settings, services, telegram)
         if settings.listen:
-            page = parts.page.app if parts.page else None
-            replicas = settings.redis_replicas
-            app = build_app(services, parts.webhook, parts.last_activity, page, replicas)
+            app = _build_web_app(parts, settings, services, stop)
             await stack.enter_async_context(serve(settings.listen, app))
         typer.echo(f"@{telegram.username} is ready. Ctrl-C stops it.")
         await parts.run(stop)
@@ -182,6 +182,15 @@ async def _add_alerts(parts: _Parts, settings: Settings, services: Services, tel
         await check_operator_chat(telegram, settings.operator_chat)
     health = Health(services, parts.webhook, parts.last_activity, settings.redis_replicas)
     parts.alerts = OperatorChat(settings, telegram, health)
+
+
+def _build_web_app(
+    parts: _Parts, settings: Settings, services: Services, stop: asyncio.Event
+) -> ASGIApp:
+    page = parts.page.app if parts.page else None
+    replicas = settings.redis_replicas
+    console = Console(services, settings, stop)
+    return build_app(services, parts.webhook, parts.last_activity, page, replicas, console=console)
 
 
 def _add_receivers(

@@ -1,7 +1,8 @@
-"""The ASGI application of a process: pages of rooms, Telegram's posts, health checks, metrics."""
+"""The ASGI application of a process: its pages, Telegram's posts, health checks, metrics."""
 
 from functools import partial
 
+from starlette.responses import RedirectResponse
 from starlette.routing import BaseRoute, Mount, Route, Router
 from starlette.types import ASGIApp
 
@@ -17,6 +18,8 @@ def build_app(
     last_activity: LastActivity,
     page: ASGIApp | None = None,
     replicas: int = 0,
+    *,
+    console: ASGIApp | None = None,
 ) -> Router:
     """Build the application. Only a bot with a public address has ``webhook`` and ``page``."""
     health = Health(services, webhook, last_activity, replicas)
@@ -27,6 +30,10 @@ def build_app(
     ]
     if webhook is not None:
         routes.append(Route(PATH, webhook.answer_post, methods=["POST"]))
+    if console is not None:
+        # Starlette's own redirect would lose the path of a proxy.
+        routes.append(Route("/console", RedirectResponse("console/")))
+        routes.append(Mount("/console", console))
     if page is not None:
         routes.append(Mount("/", page))
     return Router(routes)

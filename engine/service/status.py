@@ -37,6 +37,37 @@ async def record_scored_counts(services: Services) -> None:
 
 
 @dataclass(frozen=True, slots=True)
+class ScoredCounts:
+    """The guesses that were scored in the last minute, by room, oldest piece first.
+
+    The pieces are not added up: they can have many thousand rooms, and few are shown.
+    """
+
+    pieces: list[dict[RoomId, int]]
+
+    def count(self, room_id: RoomId) -> int:
+        return sum(piece.get(room_id, 0) for piece in self.pieces)
+
+    def count_all(self) -> int:
+        return sum(sum(piece.values()) for piece in self.pieces)
+
+    def list_latest_rooms(self, limit: int) -> list[RoomId]:
+        """List the rooms with most guesses in the newest pieces."""
+        counts: Counter[RoomId] = Counter()
+        for piece in reversed(self.pieces):
+            counts.update(piece)
+            if len(counts) >= limit:
+                break
+        return [room_id for room_id, _ in counts.most_common(limit)]
+
+
+async def read_scored_counts(services: Services) -> ScoredCounts:
+    since_ms = services.clock.now_ms() - _WINDOW_MS
+    pieces: Any = await services.redis.zrangebyscore(_SCORED, since_ms, "+inf")
+    return ScoredCounts([json.loads(piece)[2] for piece in pieces])
+
+
+@dataclass(frozen=True, slots=True)
 class Share:
     """A room's part of all guesses of the last minute, and the part that its weight is worth.
 
@@ -47,12 +78,7 @@ class Share:
     expected: float
 
 
-async def read_shares(services: Services, stats: Stats) -> Mapping[str, Share]:
-    since_ms = services.clock.now_ms() - _WINDOW_MS
-    pieces: Any = await services.redis.zrangebyscore(_SCORED, since_ms, "+inf")
-    scored: Counter[str] = Counter()
-    for piece in pieces:
-        scored.update(json.loads(piece)[2])
+def compute_shares(stats: Stats, scored: ScoredCounts) -> Mapping[str, Share]:
     weights = {}
     for group in stats.deepest:
         if group.waiting or group.in_flight:
@@ -60,12 +86,12 @@ async def read_shares(services: Services, stats: Stats) -> Mapping[str, Share]:
             weights[group.id] = group.weight if is_served else 0
     # Rooms that are not in ``stats.deepest`` have the weight 1, as nearly all have.
     unlisted = max(0, stats.groups - len(weights))
-    all_scored = max(1, scored.total())
+    all_scored = max(1, scored.count_all())
     all_weights = max(1, sum(weights.values()) + unlisted)
     shares = {}
     for group in stats.deepest:
         expected = weights.get(group.id, 0) / all_weights
-        shares[group.id] = Share(scored[group.id] / all_scored, expected)
+        shares[group.id] = Share(scored.count(RoomId(group.id)) / all_scored, expected)
     return shares
 
 
@@ -78,13 +104,17 @@ class RoomStatus:
     waiting: int
     in_flight: int
     ceiling: int
+    weight: int
     share: Share
     oldest_ms: int
     blocked_by: str | None
+    paused_by_operator: bool
 
 
-async def list_busiest_rooms(services: Services, stats: Stats) -> list[RoomStatus]:
-    shares = await read_shares(services, stats)
+async def list_busiest_rooms(
+    services: Services, stats: Stats, scored: ScoredCounts
+) -> list[RoomStatus]:
+    shares = compute_shares(stats, scored)
     async with services.database.reading() as sql:
         rooms = await get_rooms(sql, [RoomId(group.id) for group in stats.deepest])
     statuses = []
@@ -96,9 +126,11 @@ async def list_busiest_rooms(services: Services, stats: Stats) -> list[RoomStatu
             waiting=group.waiting,
             in_flight=group.in_flight,
             ceiling=group.ceiling,
+            weight=group.weight,
             share=shares[group.id],
             oldest_ms=group.oldest_ms,
             blocked_by=_find_block(stats, group, room),
+            paused_by_operator=room is not None and room.paused_by_operator,
         )
         statuses.append(status)
     return statuses

@@ -177,18 +177,6 @@ async def find_rooms_to_sync(sql: Connection) -> list[RoomId]:
     return list((await sql.execute(query)).scalars())
 
 
-async def search_rooms(sql: Connection, title: str, limit: int) -> list[RoomId]:
-    """The newest rooms whose chat has ``title`` in its title, in capitals or not."""
-    query = (
-        select(rooms.c.id)
-        .join(chats, rooms.c.chat == chats.c.id)
-        .where(chats.c.title.icontains(title, autoescape=True))
-        .order_by(rooms.c.id.desc())
-        .limit(limit)
-    )
-    return list((await sql.execute(query)).scalars())
-
-
 async def rename_chat(sql: Connection, old_ref: int, new_ref: int) -> bool:
     """Give a chat a new number.
 

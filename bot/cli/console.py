@@ -1,0 +1,46 @@
+"""``codemojex console``: a link to the operators' page."""
+
+import time
+from typing import Annotated, Final
+
+import typer
+
+from bot.errors import ProgramError
+from bot.settings import Settings, find_login_name, load_settings
+from bot.texts.operators import format_time
+from bot.web.console.access import VALID_S, Grant
+
+_LOOPBACKS: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]", "::": "[::1]"}  # noqa: S104 - no socket
+"""Browsers refuse the addresses that stand for all interfaces."""
+
+
+def console(
+    *,
+    is_reader: Annotated[bool, typer.Option("--read-only", help="Allow only to look.")] = False,
+    name: Annotated[
+        str, typer.Option(help="Who gets the link, for the history. By default your login name.")
+    ] = "",
+) -> None:
+    """Print a link to the operators' page. It is valid for a day."""
+    settings = load_settings()
+    if len(name) > 64 or not name.isprintable():
+        raise ProgramError("--name can't be used; write up to 64 printable characters", 2)
+    grant = Grant(name or find_login_name(), is_reader, int(time.time()) + VALID_S)
+    # Browsers send the part after # to no server, so it gets into no log and no referrer.
+    typer.echo(f"{_find_address(settings)}/console/enter#{grant.to_token(settings.page_key)}")
+    right = "look at all rooms" if is_reader else f"change all rooms as {grant.name}"
+    until = format_time(grant.expires_s * 1_000)
+    typer.echo(f"Anyone with this link can {right}, until {until}.", err=True)
+
+
+def _find_address(settings: Settings) -> str:
+    if settings.public_url:
+        return settings.public_url
+    if not settings.listen:
+        raise ProgramError(
+            "the page has no address; set CODEMOJEX_LISTEN=127.0.0.1:8080 in .env, and restart "
+            "the bot",
+            2,
+        )
+    host, _, port = settings.listen.rpartition(":")
+    return f"http://{_LOOPBACKS.get(host, host)}:{port}"

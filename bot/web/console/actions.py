@@ -1,0 +1,92 @@
+"""Finds the rooms of an action for its confirmation, and runs the confirmed action."""
+
+import asyncio
+from dataclasses import dataclass
+from typing import Final
+
+from starlette.exceptions import HTTPException
+
+from bot.web.console.queries import ActionForm, ActionQuery
+from engine.ids import RoomId
+from engine.service import operators
+from engine.service.levers import parse_lever
+from engine.service.services import Services
+from engine.service.status import count_waiting, get_room, read_dead_by_room
+from engine.store.history import Operator, Values, Verb
+from engine.store.rooms import get_rooms
+from engine.store.search import search_rooms
+from engine.store.tables import LEVERS
+
+MAX_ROOMS: Final = 1_000
+"""Each room takes a transaction, and proxies wait a minute for an answer."""
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """A room with its waiting or dead guesses. A deleted room has no title."""
+
+    id: RoomId
+    title: str | None
+    guesses: int
+
+
+async def find_targets(services: Services, query: ActionQuery) -> list[Target]:
+    if query.verb in {Verb.REDRIVE, Verb.DELETE_DEAD}:
+        dead = await read_dead_by_room(services)
+        counts = {room: len(jobs) for room, jobs in dead.items() if query.room in {None, room}}
+    else:
+        counts = await _count_waiting_by_room(services, query)
+    if not counts:
+        raise HTTPException(404, "No room matches any more.")
+    if len(counts) > MAX_ROOMS:
+        raise HTTPException(
+            400, f"An action takes at most {MAX_ROOMS:,} rooms. Choose fewer, or use the terminal."
+        )
+    async with services.database.reading() as sql:
+        rooms = await get_rooms(sql, counts)
+    titles = {room.id: room.title for room in rooms.values()}
+    return [Target(room, titles.get(room), count) for room, count in counts.items()]
+
+
+async def _count_waiting_by_room(services: Services, query: ActionQuery) -> dict[RoomId, int]:
+    if query.room is not None:
+        room = await get_room(services, query.room)
+        room_ids = [room.id]
+    else:
+        async with services.database.reading() as sql:
+            room_ids = await search_rooms(sql, query.room_filter, MAX_ROOMS + 1)
+    counting = [count_waiting(services, room_id, query.player) for room_id in room_ids]
+    counts = await asyncio.gather(*counting)
+    return dict(zip(room_ids, counts, strict=True))
+
+
+async def run_action(services: Services, operator: Operator, form: ActionForm) -> None:
+    match form.verb:
+        case Verb.PAUSE | Verb.RESUME:
+            is_paused = form.verb is Verb.PAUSE
+            for room in form.rooms:
+                await operators.set_room_pause(services, operator, room, is_paused=is_paused)
+        case Verb.SET:
+            changes = _read_changes(form)
+            for room in form.rooms:
+                await operators.set_room_levers(services, operator, room, changes)
+        case Verb.DRAIN:
+            for room in form.rooms:
+                await operators.drain(services, operator, room, form.player)
+        case Verb.REDRIVE:
+            await operators.redrive(services, operator, form.rooms)
+        case Verb.DELETE_DEAD:
+            await operators.delete_dead(services, operator, form.rooms)
+
+
+def _read_changes(form: ActionForm) -> Values:
+    changes: dict[str, int | str | None] = {}
+    for lever in LEVERS:
+        text = getattr(form, lever)
+        if text:
+            changes[lever] = parse_lever(text)
+    if form.plan:
+        changes["plan"] = None if form.plan == "none" else form.plan
+    if not changes:
+        raise HTTPException(400, "All fields are empty. Go back, and fill in a limit or a plan.")
+    return changes

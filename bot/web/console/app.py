@@ -1,0 +1,162 @@
+"""Serves the operators' page. All its addresses are relative, since a proxy may add a path."""
+
+import asyncio
+import json
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
+from typing import Final
+
+import structlog
+from starlette.datastructures import MutableHeaders, QueryParams
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, RedirectResponse, Response, StreamingResponse
+from starlette.routing import Mount, Route, Router
+from starlette.staticfiles import StaticFiles
+from starlette.types import Message, Receive, Scope, Send
+
+from bot.settings import Settings
+from bot.web.console.access import Grant, open_session, read_grant
+from bot.web.console.actions import run_action
+from bot.web.console.queries import ActionForm, parse
+from bot.web.console.rendering import Trends, load_templates
+from bot.web.console.views import Context, Views
+from engine.service.levers import BadLeverError
+from engine.service.operators import UnknownPlanError
+from engine.service.requests import UnknownRoomError
+from engine.service.services import Services, describe_error, is_outage, is_set_within
+from engine.store.history import Operator, Verb
+
+View = Callable[[QueryParams], Awaitable[Context]]
+
+_REFRESH_S: Final = 1
+_LONGEST_PAUSE_S: Final = 5
+_HEADERS: Final = {
+    "content-security-policy": "default-src 'none'; script-src 'self'; style-src 'self'; "
+    "img-src data:; connect-src 'self'; base-uri 'none'; form-action 'self'; "
+    "frame-ancestors 'none'",
+    "cache-control": "no-store",
+    "referrer-policy": "no-referrer",
+    "x-content-type-options": "nosniff",
+    "x-accel-buffering": "no",
+}
+
+_log = structlog.get_logger(__name__)
+
+
+class Console:
+    """An ASGI application. Its streams end at ``stop``, so the server needn't wait for them."""
+
+    def __init__(self, services: Services, settings: Settings, stop: asyncio.Event) -> None:
+        self._services = services
+        self._key = settings.page_key
+        self._is_https = (settings.public_url or "").startswith("https:")
+        self._stop = stop
+        self._templates = load_templates()
+        views = Views(services, settings.default_levers)
+        self._views = views
+        routes = [
+            Route("/enter", self._show_entrance),
+            Route("/session", self._open_session),
+            Route("/", partial(self._show, "rooms.html", views.read_rooms)),
+            Route("/rooms-stream", partial(self._stream, "rooms_live.html", views.read_rooms)),
+            Route("/room", partial(self._show, "room.html", views.read_room)),
+            Route("/room-stream", partial(self._stream, "room_live.html", views.read_room)),
+            Route("/dead", partial(self._show, "dead.html", views.read_dead)),
+            Route("/history", partial(self._show, "history.html", views.read_history)),
+            Route("/confirm", self._confirm),
+            Route("/run", self._run, methods=["POST"]),
+            Mount("/static", StaticFiles(packages=[("bot.web.console", "static")])),
+        ]
+        self._router = Router(routes, redirect_slashes=False)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        request = Request(scope)
+        send = partial(_send_with_headers, send)
+        try:
+            if request.method != "GET":
+                read_grant(self._key, request).refuse_reader()
+            await self._router(scope, receive, send)
+        except Exception as error:  # noqa: BLE001 - ``_explain`` logs bugs
+            problem = _explain(error)
+            page = self._render("problem.html", problem=problem)
+            await HTMLResponse(page, problem.status_code)(scope, receive, send)
+
+    def _render(self, template: str, /, **context: object) -> str:
+        return self._templates.get_template(template).render(context)
+
+    async def _show_entrance(self, _request: Request) -> Response:
+        return HTMLResponse(self._render("enter.html"))
+
+    async def _open_session(self, request: Request) -> Response:
+        return open_session(self._key, request, is_https=self._is_https)
+
+    async def _show(self, template: str, view: View, request: Request) -> Response:
+        grant = read_grant(self._key, request)
+        context = await view(request.query_params)
+        return HTMLResponse(self._render(template, grant=grant, trends=Trends(), **context))
+
+    async def _stream(self, template: str, view: View, request: Request) -> Response:
+        grant = read_grant(self._key, request)
+        events = self._write_events(template, view, request.query_params, grant)
+        return StreamingResponse(events, media_type="text/event-stream")
+
+    async def _write_events(
+        self, template: str, view: View, parameters: QueryParams, grant: Grant
+    ) -> AsyncIterator[str]:
+        """Yield the live part of a page again and again, until the link expires."""
+        trends = Trends()
+        pause_s: float = _REFRESH_S
+        while not await is_set_within(self._stop, pause_s) and not grant.is_expired:
+            begun_s = time.monotonic()
+            try:
+                context = await view(parameters)
+            except Exception as error:  # noqa: BLE001 - ``_explain`` logs bugs
+                html = self._render("problem_live.html", problem=_explain(error))
+            else:
+                html = self._render(template, grant=grant, trends=trends, **context)
+            spent_s = time.monotonic() - begun_s
+            yield f"data:{json.dumps(html)}\n\n"
+            # Operators look when the servers are busy. A slow page must not add much to that.
+            pause_s = min(max(_REFRESH_S, 10 * spent_s), _LONGEST_PAUSE_S)
+
+    async def _confirm(self, request: Request) -> Response:
+        grant = read_grant(self._key, request)
+        grant.refuse_reader()
+        context = await self._views.read_confirmation(request.query_params)
+        context["form_token"] = grant.to_form_token(self._key)
+        return HTMLResponse(self._render("confirm.html", grant=grant, **context))
+
+    async def _run(self, request: Request) -> Response:
+        grant = read_grant(self._key, request)
+        fields = QueryParams(await request.body())
+        grant.check_form_token(self._key, fields.get("form_token", ""))
+        form = parse(ActionForm, fields)
+        await run_action(self._services, Operator(grant.name, "page"), form)
+        if form.verb in {Verb.REDRIVE, Verb.DELETE_DEAD}:
+            return RedirectResponse("dead", 303)
+        if len(form.rooms) == 1:
+            return RedirectResponse(f"room?room={form.rooms[0]}", 303)
+        return RedirectResponse("history", 303)
+
+
+async def _send_with_headers(send: Send, message: Message) -> None:
+    if message["type"] == "http.response.start":
+        MutableHeaders(scope=message).update(_HEADERS)
+    await send(message)
+
+
+def _explain(error: Exception) -> HTTPException:
+    """Find the status and the sentence for an error. Log outages and bugs."""
+    if isinstance(error, HTTPException):
+        return error
+    if isinstance(error, (UnknownRoomError, UnknownPlanError)):
+        return HTTPException(404, str(error))
+    if isinstance(error, BadLeverError):
+        return HTTPException(400, str(error))
+    if is_outage(error):
+        _log.warning("console_unavailable", error=describe_error(error))
+        return HTTPException(503, "Redis or the database doesn't answer.")
+    _log.error("console_failed", exc_info=error)
+    return HTTPException(500, "This is a bug. Please report it with the log.")

@@ -1,0 +1,71 @@
+"""The values that the operators' page reads from its addresses and forms."""
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Annotated, TypeVar
+
+from pydantic import AfterValidator, BaseModel, BeforeValidator, StringConstraints, ValidationError
+from starlette.exceptions import HTTPException
+
+from engine.ids import ACTION, PLAYER, ROOM, ActionId, PlayerId, RoomId, check
+from engine.store.history import Verb
+from engine.store.search import RoomFilter, RoomKind
+
+_Room = Annotated[RoomId, AfterValidator(partial(check, kind=ROOM))]
+_Player = Annotated[PlayerId, AfterValidator(partial(check, kind=PLAYER))]
+_Action = Annotated[ActionId, AfterValidator(partial(check, kind=ACTION))]
+# PostgreSQL refuses texts with a zero byte.
+_Text = Annotated[str, StringConstraints(strip_whitespace=True, pattern=r"^[^\x00]*$")]
+
+M = TypeVar("M", bound=BaseModel)
+
+
+class RoomsQuery(BaseModel):
+    search: _Text = ""
+    kind: RoomKind = "all"
+
+    @property
+    def room_filter(self) -> RoomFilter:
+        return RoomFilter(self.search, self.kind)
+
+
+class RoomQuery(BaseModel):
+    room: _Room
+
+
+class HistoryQuery(BaseModel):
+    room: _Room | None = None
+    older_than: _Action | None = None
+
+
+class ActionQuery(RoomsQuery):
+    """An action to confirm: for ``room``, or else for all rooms of the filter."""
+
+    verb: Verb
+    room: _Room | None = None
+    player: _Player | None = None
+
+
+class ActionForm(BaseModel):
+    """A confirmed action. It lists its rooms, since the filter may match other rooms by now.
+
+    An empty lever or plan stays as it is.
+    """
+
+    verb: Verb
+    rooms: Annotated[list[_Room], BeforeValidator(lambda text: text.split())]
+    player: _Player | None = None
+    ceiling: _Text = ""
+    weight: _Text = ""
+    cap: _Text = ""
+    player_cap: _Text = ""
+    plan: _Text = ""
+
+
+def parse(model: type[M], values: Mapping[str, str]) -> M:
+    """Read the values, or refuse them with 400."""
+    try:
+        return model.model_validate(dict(values))
+    except ValidationError as error:
+        name = error.errors()[0]["loc"][0]
+        raise HTTPException(400, f"The value of “{name}” is missing or wrong.") from None

@@ -1,0 +1,57 @@
+"""Fills in the templates. Jinja escapes every value."""
+
+from collections import defaultdict, deque
+from typing import Final
+
+from jinja2 import Environment, PackageLoader, StrictUndefined
+
+from bot.texts.operators import format_age, format_time, format_title, format_values
+
+_POINTS: Final = 60
+
+
+class Trends:
+    """The latest values of the figures on an open page."""
+
+    def __init__(self) -> None:
+        self._values: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=_POINTS))
+
+    def extend_line(self, figure: str, value: int) -> str:
+        """Add a value, and return the points of the figure's line in a square of 100."""
+        values = self._values[figure]
+        if not values:
+            values.append(value)  # a line needs two points
+        values.append(value)
+        highest = max(1, *values)
+        points = []
+        for number, each in enumerate(values):
+            x = 100 * number / (len(values) - 1)
+            y = 100 - 100 * each / highest
+            points.append(f"{x:.1f},{y:.1f}")
+        return " ".join(points)
+
+
+def load_templates() -> Environment:
+    templates = Environment(
+        loader=PackageLoader("bot.web.console"),
+        autoescape=True,
+        undefined=StrictUndefined,
+        trim_blocks=True,
+        lstrip_blocks=True,
+        auto_reload=False,
+    )
+    templates.filters.update(
+        age=format_age,
+        time=format_time,
+        chat_title=format_title,
+        values=format_values,
+        number="{:,}".format,
+        percent="{:.1%}".format,
+        counted=_format_count,
+    )
+    return templates
+
+
+def _format_count(count: int, singular: str, plural: str) -> str:
+    noun = singular if count == 1 else plural
+    return f"{count:,} {noun}"

@@ -1,0 +1,99 @@
+"""Reads the values of each template. No template gets a round, a guess or the text of an error."""
+
+from dataclasses import dataclass
+from typing import Final
+
+from starlette.datastructures import QueryParams
+
+from bot.web.console.actions import MAX_ROOMS, find_targets
+from bot.web.console.queries import ActionQuery, HistoryQuery, RoomQuery, RoomsQuery, parse
+from engine.game.model import Levers
+from engine.ids import RoomId
+from engine.lanes import State
+from engine.service import status
+from engine.service.levers import find_room_levers
+from engine.service.overview import read_overview
+from engine.service.services import Services
+from engine.store.history import Verb, list_history
+from engine.store.plans import get_plans
+from engine.store.rooms import get_player_names, get_rooms
+
+Context = dict[str, object]
+
+_ROWS: Final = 50
+
+
+@dataclass(frozen=True, slots=True)
+class _DeadRow:
+    """The dead guesses of a room. Age and error are those of the newest."""
+
+    id: RoomId
+    title: str | None
+    count: int
+    age_ms: int
+    error_type: str
+
+
+@dataclass(frozen=True, slots=True)
+class Views:
+    services: Services
+    default_levers: Levers
+
+    async def read_rooms(self, parameters: QueryParams) -> Context:
+        query = parse(RoomsQuery, parameters)
+        overview = await read_overview(self.services, query.room_filter, _ROWS)
+        return {"query": query, "overview": overview, "max_rooms": MAX_ROOMS}
+
+    async def read_room(self, parameters: QueryParams) -> Context:
+        services = self.services
+        room = await status.get_room(services, parse(RoomQuery, parameters).room)
+        scored = await status.read_scored_counts(services)
+        # The expected share depends on the weights of the other busy rooms.
+        stats = await services.guesses.stats(_ROWS, [room.id])
+        statuses = await status.list_busiest_rooms(services, stats, scored)
+        async with services.database.reading() as sql:
+            entries = await list_history(sql, 10, room.id)
+        return {
+            "room": next(each for each in statuses if each.id == room.id),
+            "is_all_paused": stats.is_paused,
+            "scored": scored.count(room.id),
+            "plan": room.plan,
+            "levers": find_room_levers(room, self.default_levers),
+            "players": await status.list_waiting_players(services, room.id),
+            "has_dead": bool(await services.guesses.of(room.id).browse(State.DEAD, room.id, 1)),
+            "entries": entries,
+        }
+
+    async def read_dead(self, _parameters: QueryParams) -> Context:
+        dead = await status.read_dead_by_room(self.services)
+        shown = list(dead)[:MAX_ROOMS]
+        async with self.services.database.reading() as sql:
+            rooms = await get_rooms(sql, shown)
+        titles = {room.id: room.title for room in rooms.values()}
+        rows = []
+        for room in shown:
+            newest = dead[room][-1]
+            age_ms = max(0, self.services.clock.now_ms() - newest.at_ms)
+            error_type = newest.error.partition(":")[0]  # the rest may quote a guess or a code
+            rows.append(_DeadRow(room, titles.get(room), len(dead[room]), age_ms, error_type))
+        return {"rows": rows, "room_count": len(dead)}
+
+    async def read_history(self, parameters: QueryParams) -> Context:
+        query = parse(HistoryQuery, parameters)
+        async with self.services.database.reading() as sql:
+            entries = await list_history(sql, _ROWS + 1, query.room, query.older_than)
+        return {"query": query, "entries": entries[:_ROWS], "has_older": len(entries) > _ROWS}
+
+    async def read_confirmation(self, parameters: QueryParams) -> Context:
+        query = parse(ActionQuery, parameters)
+        targets = await find_targets(self.services, query)
+        context: Context = {"query": query, "targets": targets}
+        async with self.services.database.reading() as sql:
+            context["plans"] = await get_plans(sql)
+            if query.player is not None:
+                names = await get_player_names(sql, [query.player])
+                context["player_name"] = names.get(query.player, query.player)
+        if query.verb is Verb.SET and len(targets) == 1:
+            room = await status.get_room(self.services, targets[0].id)
+            context["levers"] = find_room_levers(room, self.default_levers)
+        return context

@@ -1,0 +1,57 @@
+"""Finds rooms for operators."""
+
+from collections.abc import Collection
+from dataclasses import dataclass
+from typing import Any, Final, Literal
+
+from sqlalchemy import Select, bindparam, func, or_, select, true
+
+from engine.ids import RoomId
+from engine.store.statements import Connection
+from engine.store.tables import LEVERS, chats, rooms
+
+RoomKind = Literal["all", "paused", "limited", "unreachable"]
+
+_CONDITIONS: Final = {
+    "all": true(),
+    "paused": rooms.c.paused_by_chat | rooms.c.paused_by_operator,
+    "limited": or_(*(rooms.c[name].is_not(None) for name in ("plan", *LEVERS))),
+    "unreachable": chats.c.is_unreachable,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class RoomFilter:
+    """``search`` is a part of a chat's title, in capitals or not, or the id of a room."""
+
+    search: str = ""
+    kind: RoomKind = "all"
+
+
+async def search_rooms(sql: Connection, room_filter: RoomFilter, limit: int) -> list[RoomId]:
+    """Find the newest rooms that match."""
+    query = _select_matches(room_filter).order_by(rooms.c.id.desc()).limit(limit)
+    return list((await sql.execute(query)).scalars())
+
+
+async def filter_rooms(
+    sql: Connection, room_filter: RoomFilter, room_ids: Collection[RoomId]
+) -> set[RoomId]:
+    query = _select_matches(room_filter).where(rooms.c.id.in_(bindparam("room_ids")))
+    return set((await sql.execute(query, {"room_ids": list(room_ids)})).scalars())
+
+
+async def count_rooms(sql: Connection, room_filter: RoomFilter) -> int:
+    matches = _select_matches(room_filter).subquery()
+    query = select(func.count().label("rooms")).select_from(matches)
+    return int((await sql.execute(query)).scalar_one())
+
+
+def _select_matches(room_filter: RoomFilter) -> Select[Any]:
+    query = select(rooms.c.id)
+    if room_filter == RoomFilter():
+        return query  # an open page counts all rooms every second: spare it the join
+    is_in_title = chats.c.title.icontains(room_filter.search, autoescape=True)
+    is_found = is_in_title | (rooms.c.id == room_filter.search)
+    query = query.join(chats, rooms.c.chat == chats.c.id)
+    return query.where(is_found, _CONDITIONS[room_filter.kind])
