@@ -11,12 +11,24 @@ import json
 from dataclasses import asdict
 from pathlib import Path
 
-from benchmarks import answers, chats, cluster, digests, drain, presses, server, wake, webhook
+from benchmarks import (
+    answers,
+    chats,
+    cluster,
+    console,
+    digests,
+    drain,
+    presses,
+    server,
+    wake,
+    webhook,
+)
 
 MEASURES = {
     "answers": answers.measure,
     "chats": chats.measure,
     "cluster": cluster.measure,
+    "console": console.measure,
     "digests": digests.measure,
     "drain": drain.measure,
     "presses": presses.measure,

@@ -8,8 +8,9 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from bot.web.health import Health, find_fault
+from engine.service.scored import read_scored_counts
 from engine.service.services import Services
-from engine.service.status import compute_shares, read_scored_counts
+from engine.service.status import compute_shares
 from engine.store.outbox import oldest_message_ms
 
 _ROOMS: Final = 10
@@ -88,7 +89,7 @@ async def _read_queues(services: Services, gauges: _Gauges) -> None:
         gauges.set("longest_wait_seconds", stats.longest_wait_ms / 1000, queue=queue)
         expirations.labels(queue).inc(stats.expirations)
     gauges.set("queue_paused", guesses.is_paused)
-    scored = await read_scored_counts(services)
+    scored = await read_scored_counts(services, guesses)
     shares = compute_shares(guesses, scored)
     for room in guesses.deepest:
         gauges.set("room_waiting_guesses", room.waiting, room=room.id)

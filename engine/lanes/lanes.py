@@ -378,7 +378,7 @@ class Lanes:
         return bool(count)
 
     async def depth(self, group: str) -> Depth:
-        (counts,) = await self._run("depth", ids.check(group))
+        counts = await self._run("depth", ids.check(group))
         return Depth(*counts)
 
     async def count_busy_groups(self) -> int:
@@ -450,8 +450,8 @@ class Lanes:
         )
         counts = {}
         for groups in _split(set().union(*found)):
-            depths = await self._run("depth", *groups)
-            for group, (waiting, _, _) in zip(groups, depths, strict=True):
+            depths = await self._run("count_waiting", *groups)
+            for group, waiting in zip(groups, depths, strict=True):
                 if waiting:
                     counts[group.decode()] = waiting
         return counts

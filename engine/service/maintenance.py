@@ -12,8 +12,8 @@ from engine.service.operators import sync_global_pause
 from engine.service.outbox import enqueue_messages
 from engine.service.privacy import GRACE_MS, continue_deletions
 from engine.service.rounds import end_due_rounds
+from engine.service.scored import record_scored_counts
 from engine.service.services import Services, repeat
-from engine.service.status import record_scored_counts
 from engine.store.outbox import find_unsent_messages
 from engine.store.privacy import delete_old_guesses
 from engine.store.rooms import delete_old_commands, find_rooms_to_sync

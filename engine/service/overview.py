@@ -1,10 +1,12 @@
 """The figures of the whole service and its busiest rooms, as operators see them."""
 
+import asyncio
 from dataclasses import dataclass, replace
 
 from engine.lanes import Stats
+from engine.service.scored import list_most_scored_rooms, read_scored_counts
 from engine.service.services import Services, count_processes
-from engine.service.status import RoomStatus, list_busiest_rooms, read_scored_counts
+from engine.service.status import RoomStatus, list_busiest_rooms
 from engine.store.search import RoomFilter, count_rooms, filter_rooms, search_rooms
 
 
@@ -23,13 +25,10 @@ class Overview:
 
 async def read_overview(services: Services, room_filter: RoomFilter, limit: int) -> Overview:
     """List up to ``limit`` matching rooms: the busiest, then paused and new rooms."""
-    scored = await read_scored_counts(services)
-    candidates = scored.list_latest_rooms(limit)
-    async with services.database.reading() as sql:
-        matches = await count_rooms(sql, room_filter)
-        candidates += await search_rooms(sql, replace(room_filter, kind="paused"), limit)
-        candidates += await search_rooms(sql, room_filter, limit)
-    guesses = await services.guesses.stats(limit, candidates)
+    matches, guesses = await asyncio.gather(
+        _count_matches(services, room_filter), _read_candidates(services, room_filter, limit)
+    )
+    scored = await read_scored_counts(services, guesses)
     statuses = await list_busiest_rooms(services, guesses, scored)
     async with services.database.reading() as sql:
         matching = await filter_rooms(sql, room_filter, [room.id for room in statuses])
@@ -41,10 +40,24 @@ async def read_overview(services: Services, room_filter: RoomFilter, limit: int)
         workers=processes["worker"],
         guesses=guesses,
         messages=await services.messages.stats(0),
-        scored=scored.count_all(),
+        scored=scored.total,
         matches=matches,
         rooms=rooms[:limit],
     )
+
+
+async def _count_matches(services: Services, room_filter: RoomFilter) -> int:
+    async with services.database.reading() as sql:
+        return await count_rooms(sql, room_filter)
+
+
+async def _read_candidates(services: Services, room_filter: RoomFilter, limit: int) -> Stats:
+    """Describe the rooms that may be listed. The queue knows no titles, so some don't match."""
+    room_ids = await list_most_scored_rooms(services, limit)
+    async with services.database.reading() as sql:
+        room_ids += await search_rooms(sql, replace(room_filter, kind="paused"), limit)
+        room_ids += await search_rooms(sql, room_filter, limit)
+    return await services.guesses.stats(limit, room_ids)
 
 
 def _rank(room: RoomStatus) -> tuple[int, float, bool, str]:

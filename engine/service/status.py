@@ -1,70 +1,21 @@
 """Tells operators the backlog and the share of each room, and why its guesses wait."""
 
-import json
 import sys
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 from engine.game.model import Room
 from engine.ids import PlayerId, RoomId
 from engine.lanes import GroupStats, Record, State, Stats
 from engine.service.requests import UnknownRoomError
+from engine.service.scored import ScoredCounts
 from engine.service.services import Services
 from engine.store.rooms import get_player_names, get_rooms
 
-_SCORED: Final = "{codemojex}:scored"
-"""How many guesses of each room a worker scored, in pieces of a few seconds."""
-_WINDOW_MS: Final = 60_000
 _MAX_COUNTED: Final = 100_000
 """Redis answers no other client while it reads the jobs of a room."""
-
-
-async def record_scored_counts(services: Services) -> None:
-    """Add the guesses that this process scored since the last call to the counts of all workers."""
-    scored = services.metrics.scored_by_room
-    if not scored:
-        return
-    now_ms = services.clock.now_ms()
-    piece = json.dumps([services.ids.node, now_ms, scored])
-    scored.clear()
-    async with services.redis.pipeline(transaction=False) as pipeline:
-        pipeline.zadd(_SCORED, {piece: now_ms})
-        pipeline.zremrangebyscore(_SCORED, 0, now_ms - _WINDOW_MS)
-        pipeline.pexpire(_SCORED, _WINDOW_MS)
-        await pipeline.execute()
-
-
-@dataclass(frozen=True, slots=True)
-class ScoredCounts:
-    """The guesses that were scored in the last minute, by room, oldest piece first.
-
-    The pieces are not added up: they can have many thousand rooms, and few are shown.
-    """
-
-    pieces: list[dict[RoomId, int]]
-
-    def count(self, room_id: RoomId) -> int:
-        return sum(piece.get(room_id, 0) for piece in self.pieces)
-
-    def count_all(self) -> int:
-        return sum(sum(piece.values()) for piece in self.pieces)
-
-    def list_latest_rooms(self, limit: int) -> list[RoomId]:
-        """List the rooms with most guesses in the newest pieces."""
-        counts: Counter[RoomId] = Counter()
-        for piece in reversed(self.pieces):
-            counts.update(piece)
-            if len(counts) >= limit:
-                break
-        return [room_id for room_id, _ in counts.most_common(limit)]
-
-
-async def read_scored_counts(services: Services) -> ScoredCounts:
-    since_ms = services.clock.now_ms() - _WINDOW_MS
-    pieces: Any = await services.redis.zrangebyscore(_SCORED, since_ms, "+inf")
-    return ScoredCounts([json.loads(piece)[2] for piece in pieces])
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,12 +37,12 @@ def compute_shares(stats: Stats, scored: ScoredCounts) -> Mapping[str, Share]:
             weights[group.id] = group.weight if is_served else 0
     # Rooms that are not in ``stats.deepest`` have the weight 1, as nearly all have.
     unlisted = max(0, stats.groups - len(weights))
-    all_scored = max(1, scored.count_all())
+    all_scored = max(1, scored.total)
     all_weights = max(1, sum(weights.values()) + unlisted)
     shares = {}
     for group in stats.deepest:
         expected = weights.get(group.id, 0) / all_weights
-        shares[group.id] = Share(scored.count(RoomId(group.id)) / all_scored, expected)
+        shares[group.id] = Share(scored.by_room[group.id] / all_scored, expected)
     return shares
 
 

@@ -30,10 +30,10 @@ def make_token(*, is_reader: bool = False, valid_s: int = 600) -> str:
 
 
 @asynccontextmanager
-async def serve_console(services: Services, settings: Settings = SETTINGS) -> AsyncIterator[str]:
+async def serve_console(services: Services) -> AsyncIterator[str]:
     """Serve the page as behind a proxy that removes the path ``/game``, and give its address."""
     stop = asyncio.Event()
-    app = build_app(services, None, dict, console=Console(services, settings, stop))
+    app = build_app(services, None, dict, console=Console(services, SETTINGS, stop))
 
     async def remove_path(scope: Scope, receive: Receive, send: Send) -> None:
         if scope["path"].startswith("/game/"):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 import time
 from collections.abc import AsyncIterator
@@ -9,18 +10,23 @@ from dataclasses import replace
 from typing import Final
 
 import pytest
-from httpx import AsyncClient
+from httpx import ASGITransport, AsyncClient
 
+from bot.settings import Settings
 from bot.web.console.access import Grant
+from bot.web.console.app import Console
 from bot.web.page.access import Session
 from engine.ids import PlayerId, RoomId
 from engine.service import operators
+from engine.service.overview import read_overview
+from engine.service.scored import record_scored_counts
 from engine.service.services import Services
 from engine.service.status import count_waiting, get_room, list_waiting_players, read_dead_by_room
 from engine.store.database import Database
 from engine.store.history import Action, Operator, Verb, list_history
-from tests.service.room import ANA, BEN, OLGA, Room, bury_all
-from tests.web.console import SETTINGS, make_token, open_room, serve_console
+from engine.store.search import RoomFilter
+from tests.service.room import ANA, BEN, OLGA, Room, bury_all, score_all
+from tests.web.console import SETTINGS, make_token, open_room
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
 
@@ -28,10 +34,15 @@ PAGES: Final = ("", "room", "dead", "history")
 NO_ROOM: Final = RoomId("ROM0KHTOWnGLuC")
 
 
+def connect(services: Services, settings: Settings = SETTINGS) -> AsyncClient:
+    console = Console(services, settings, asyncio.Event())
+    return AsyncClient(transport=ASGITransport(console), base_url="http://bot.example.org/")
+
+
 @pytest.fixture
 async def client(services: Services) -> AsyncIterator[AsyncClient]:
     """Olga's browser, after she opened her link."""
-    async with serve_console(services) as address, AsyncClient(base_url=address) as client:
+    async with connect(services) as client:
         await enter(client, make_token())
         yield client
 
@@ -83,9 +94,23 @@ async def test_expired_forged_and_players_tokens_open_nothing(client: AsyncClien
 
 async def test_the_cookie_of_a_public_page_travels_only_by_https(services: Services) -> None:
     settings = SETTINGS.model_copy(update={"public_url": "https://bot.example.org/game"})
-    async with serve_console(services, settings) as url, AsyncClient(base_url=url) as client:
+    async with connect(services, settings) as client:
         await enter(client, make_token())
     assert [cookie.secure for cookie in client.cookies.jar] == [True]
+
+
+async def test_rooms_are_listed_by_waiting_and_then_by_scored_guesses(services: Services) -> None:
+    await open_room(services, -1, "Scored", guesses=3)
+    waiting, _ = await open_room(services, -2, "Waiting", guesses=1)
+    await score_all(services)
+    await record_scored_counts(services)
+    await waiting.post(await waiting.wrong(1))
+    await open_room(services, -3, "Idle")
+    await open_room(services, -4, "Idle")
+    overview = await read_overview(services, RoomFilter(), limit=2)
+    shares = [(room.title, room.share.actual) for room in overview.rooms]
+    assert shares == [("Waiting", 0.25), ("Scored", 0.75)]
+    assert (overview.matches, overview.scored) == (4, 4)
 
 
 async def test_a_reader_sees_no_buttons_and_may_only_get(
@@ -235,7 +260,7 @@ async def test_the_history_goes_on_over_several_pages(
 
 async def test_the_page_says_that_a_server_is_away(services: Services) -> None:
     without_database = replace(services, database=Database("postgresql://nobody@127.0.0.1:1/none"))
-    async with serve_console(without_database) as url, AsyncClient(base_url=url) as client:
+    async with connect(without_database) as client:
         await enter(client, make_token())
         response = await client.get("")
     assert response.status_code == 503

@@ -20,9 +20,9 @@ from bot.valkey import EmbeddedValkey
 from bot.web.app import build_app
 from bot.web.webhook import Webhook
 from engine.service.operators import set_room_levers
+from engine.service.scored import record_scored_counts
 from engine.service.scoring import score_guesses
 from engine.service.services import Services
-from engine.service.status import record_scored_counts
 from tests.service.room import OLGA, Room, claim
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)

@@ -20,7 +20,7 @@ from bot.settings import Settings
 from bot.web.console.access import Grant, open_session, read_grant
 from bot.web.console.actions import run_action
 from bot.web.console.queries import ActionForm, parse
-from bot.web.console.rendering import Trends, load_templates
+from bot.web.console.rendering import Trends, hash_style, load_templates
 from bot.web.console.views import Context, Views
 from engine.service.levers import BadLeverError
 from engine.service.operators import UnknownPlanError
@@ -32,10 +32,11 @@ View = Callable[[QueryParams], Awaitable[Context]]
 
 _REFRESH_S: Final = 1
 _LONGEST_PAUSE_S: Final = 5
+_POLICY: Final = (
+    "default-src 'none'; script-src 'self'; style-src '{style_hash}'; img-src data:; "
+    "connect-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
+)
 _HEADERS: Final = {
-    "content-security-policy": "default-src 'none'; script-src 'self'; style-src 'self'; "
-    "img-src data:; connect-src 'self'; base-uri 'none'; form-action 'self'; "
-    "frame-ancestors 'none'",
     "cache-control": "no-store",
     "referrer-policy": "no-referrer",
     "x-content-type-options": "nosniff",
@@ -54,6 +55,8 @@ class Console:
         self._is_https = (settings.public_url or "").startswith("https:")
         self._stop = stop
         self._templates = load_templates()
+        policy = _POLICY.format(style_hash=hash_style(self._templates))
+        self._headers = {**_HEADERS, "content-security-policy": policy}
         views = Views(services, settings.default_levers)
         self._views = views
         routes = [
@@ -73,7 +76,7 @@ class Console:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         request = Request(scope)
-        send = partial(_send_with_headers, send)
+        send = partial(_send_with_headers, send, self._headers)
         try:
             if request.method != "GET":
                 read_grant(self._key, request).refuse_reader()
@@ -141,9 +144,9 @@ class Console:
         return RedirectResponse("history", 303)
 
 
-async def _send_with_headers(send: Send, message: Message) -> None:
+async def _send_with_headers(send: Send, headers: dict[str, str], message: Message) -> None:
     if message["type"] == "http.response.start":
-        MutableHeaders(scope=message).update(_HEADERS)
+        MutableHeaders(scope=message).update(headers)
     await send(message)
 
 

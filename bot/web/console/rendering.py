@@ -1,5 +1,7 @@
 """Fills in the templates. Jinja escapes every value."""
 
+import base64
+import hashlib
 from collections import defaultdict, deque
 from typing import Final
 
@@ -50,6 +52,13 @@ def load_templates() -> Environment:
         counted=_format_count,
     )
     return templates
+
+
+def hash_style(templates: Environment) -> str:
+    """Name the style for the security policy. It is part of each page, which saves a request."""
+    style = templates.get_template("style.css").render()
+    digest = hashlib.sha256(style.encode()).digest()
+    return f"sha256-{base64.b64encode(digest).decode()}"
 
 
 def _format_count(count: int, singular: str, plural: str) -> str:

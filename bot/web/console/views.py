@@ -13,6 +13,7 @@ from engine.lanes import State
 from engine.service import status
 from engine.service.levers import find_room_levers
 from engine.service.overview import read_overview
+from engine.service.scored import read_scored_counts
 from engine.service.services import Services
 from engine.store.history import Verb, list_history
 from engine.store.plans import get_plans
@@ -20,7 +21,8 @@ from engine.store.rooms import get_player_names, get_rooms
 
 Context = dict[str, object]
 
-_ROWS: Final = 50
+_ROOMS: Final = 25
+_ENTRIES: Final = 50
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,22 +43,22 @@ class Views:
 
     async def read_rooms(self, parameters: QueryParams) -> Context:
         query = parse(RoomsQuery, parameters)
-        overview = await read_overview(self.services, query.room_filter, _ROWS)
+        overview = await read_overview(self.services, query.room_filter, _ROOMS)
         return {"query": query, "overview": overview, "max_rooms": MAX_ROOMS}
 
     async def read_room(self, parameters: QueryParams) -> Context:
         services = self.services
         room = await status.get_room(services, parse(RoomQuery, parameters).room)
-        scored = await status.read_scored_counts(services)
         # The expected share depends on the weights of the other busy rooms.
-        stats = await services.guesses.stats(_ROWS, [room.id])
+        stats = await services.guesses.stats(_ROOMS, [room.id])
+        scored = await read_scored_counts(services, stats)
         statuses = await status.list_busiest_rooms(services, stats, scored)
         async with services.database.reading() as sql:
             entries = await list_history(sql, 10, room.id)
         return {
             "room": next(each for each in statuses if each.id == room.id),
             "is_all_paused": stats.is_paused,
-            "scored": scored.count(room.id),
+            "scored": scored.by_room[room.id],
             "plan": room.plan,
             "levers": find_room_levers(room, self.default_levers),
             "players": await status.list_waiting_players(services, room.id),
@@ -81,8 +83,8 @@ class Views:
     async def read_history(self, parameters: QueryParams) -> Context:
         query = parse(HistoryQuery, parameters)
         async with self.services.database.reading() as sql:
-            entries = await list_history(sql, _ROWS + 1, query.room, query.older_than)
-        return {"query": query, "entries": entries[:_ROWS], "has_older": len(entries) > _ROWS}
+            entries = await list_history(sql, _ENTRIES + 1, query.room, query.older_than)
+        return {"query": query, "entries": entries[:_ENTRIES], "has_older": len(entries) > _ENTRIES}
 
     async def read_confirmation(self, parameters: QueryParams) -> Context:
         query = parse(ActionQuery, parameters)

@@ -1,0 +1,111 @@
+"""How long the operators' page takes to open in Chromium, with 10,000 rooms.
+
+A bot serves the page from PostgreSQL and Valkey. No worker runs, so the guesses keep waiting.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from statistics import median
+from typing import Final
+
+import uvloop
+from playwright.async_api import Page
+from pydantic import SecretStr
+from sqlalchemy import text
+
+from benchmarks.figure import Figure
+from bot.runtime import open_services
+from bot.settings import Settings
+from bot.web.console.access import VALID_S, Grant
+from engine.ids import JOB
+from engine.lanes import Submission
+from engine.service.scored import record_scored_counts
+from engine.service.services import Services
+from tests.fake_telegram import FakeTelegram
+from tests.installation import PORT, Installation
+from tests.page.browser import open_browser
+
+_ROOMS: Final = [f"ROM{number:011}" for number in range(1, 10_001)]
+_LISTEN: Final = f"127.0.0.1:{PORT}"
+_ADDRESS: Final = f"http://{_LISTEN}/console/"
+_FILL: Final = (
+    """
+    INSERT INTO chats (id, chat_ref, is_private, title, is_unreachable)
+    SELECT 'CHT' || lpad(n::text, 11, '0'), -n, false, 'Chat ' || n, false
+    FROM generate_series(1, 10000) n
+    """,
+    """
+    INSERT INTO rooms (id, chat, thread, paused_by_chat, paused_by_operator, board_sent_ms)
+    SELECT 'ROM' || substr(id, 4), id, 0, false, false, 0 FROM chats
+    """,
+    "ANALYZE",
+)
+_READ_TIMES: Final = """() => {
+    const [navigation] = performance.getEntriesByType("navigation");
+    const [paint] = performance.getEntriesByName("first-contentful-paint");
+    return paint && [navigation.responseEnd, Math.max(paint.startTime, navigation.loadEventStart)];
+}"""
+
+
+def measure(*, is_quick: bool) -> Iterator[Figure]:
+    with (
+        tempfile.TemporaryDirectory(prefix="codemojex-bench-") as home,
+        Installation(Path(home), is_durable=False) as installation,
+    ):
+        yield from uvloop.run(_measure(installation, runs=5 if is_quick else 21))
+
+
+async def _measure(installation: Installation, runs: int) -> list[Figure]:
+    async with FakeTelegram() as telegram, open_browser() as browser:
+        installation.configure(telegram.url, telegram.token, CODEMOJEX_LISTEN=_LISTEN)
+        await asyncio.to_thread(installation.start, "bot")
+        settings = Settings.model_construct(telegram_token=SecretStr(telegram.token))
+        grant = Grant("Olga", is_reader=False, expires_s=int(time.time()) + VALID_S)
+        page = await browser.new_page()
+        await page.goto(f"{_ADDRESS}enter#{grant.to_token(settings.page_key)}")
+        await page.wait_for_url(_ADDRESS)
+        figures = await _open(page, "no rooms", "", runs)
+        redis_url = installation.valkey.url
+        async with open_services(settings, redis_url, installation.database_url) as services:
+            async with services.database.transaction() as sql:
+                for statement in _FILL:
+                    await sql.execute(text(statement))
+            figures += await _open(page, "10,000 idle rooms", "", runs)
+            await _make_all_busy(services)
+        figures += await _open(page, "10,000 busy rooms", "", runs)
+        figures += await _open(page, "a search in 10,000 busy rooms", "?search=chat+77", runs)
+        await asyncio.to_thread(installation.stop)
+    return figures
+
+
+async def _make_all_busy(services: Services) -> None:
+    """Let ten guesses wait in each room, after a minute in which each room was always served."""
+    for _ in range(10):
+        jobs = [Submission(room, services.ids.mint(JOB), b"") for room in _ROOMS]
+        await services.guesses.enqueue_many(jobs)
+    for _ in range(12):  # a worker records its counts every five seconds
+        services.metrics.scored_by_room.update(_ROOMS)
+        await record_scored_counts(services)
+
+
+async def _open(page: Page, what: str, query: str, runs: int) -> list[Figure]:
+    answers_ms = []
+    paints_ms = []
+    for _ in range(runs):
+        await asyncio.sleep(0.3)  # Chromium is still busy with the last page
+        response = await page.goto(_ADDRESS + query)
+        assert response is not None
+        assert response.ok
+        times = await page.wait_for_function(_READ_TIMES)
+        answer_ms, paint_ms = await times.json_value()
+        answers_ms.append(answer_ms)
+        paints_ms.append(paint_ms)
+    return [
+        Figure(f"{what}: HTML received", median(answers_ms), "ms"),
+        Figure(f"{what}: loaded and painted", median(paints_ms), "ms", aim="at most 200"),
+    ]

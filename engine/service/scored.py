@@ -1,0 +1,77 @@
+"""Counts the guesses that all workers scored in the last minute.
+
+Every few seconds a worker writes a piece: a sorted set of its rooms by their guesses. Readers ask
+only for the rooms that they show, since a piece can have many thousand.
+"""
+
+import asyncio
+from collections import Counter
+from dataclasses import dataclass
+from typing import Any, Final
+
+from engine.ids import RoomId
+from engine.lanes import Stats
+from engine.service.services import Services
+
+_PIECES: Final = "{codemojex}:scored-pieces"
+"""The keys of the pieces, by time."""
+_ALL: Final = "all"
+"""The member of a piece that counts the guesses of all its rooms."""
+_WINDOW_MS: Final = 60_000
+
+
+@dataclass(frozen=True, slots=True)
+class ScoredCounts:
+    """``total`` also counts the rooms that are not in ``by_room``."""
+
+    total: int
+    by_room: Counter[str]
+
+
+async def record_scored_counts(services: Services) -> None:
+    """Add the guesses that this process scored since the last call to the counts of all workers."""
+    scored = services.metrics.scored_by_room
+    if not scored:
+        return
+    now_ms = services.clock.now_ms()
+    key = f"{_PIECES}:{services.ids.node}-{now_ms}"
+    piece = {**scored, _ALL: scored.total()}
+    scored.clear()
+    async with services.redis.pipeline(transaction=False) as pipeline:
+        pipeline.zadd(key, piece)
+        pipeline.pexpire(key, _WINDOW_MS)
+        pipeline.zadd(_PIECES, {key: now_ms})
+        pipeline.zremrangebyscore(_PIECES, 0, now_ms - _WINDOW_MS)
+        pipeline.pexpire(_PIECES, _WINDOW_MS)
+        await pipeline.execute()
+
+
+async def read_scored_counts(services: Services, stats: Stats) -> ScoredCounts:
+    """Count the guesses of the rooms that ``stats`` describes."""
+    members = [group.id for group in stats.deepest] + [_ALL]
+    keys = await _list_pieces(services)
+    pieces = await asyncio.gather(*(services.redis.zmscore(key, members) for key in keys))
+    counts: Counter[str] = Counter()
+    for piece in pieces:
+        for member, count in zip(members, piece, strict=True):
+            counts[member] += int(count or 0)
+    total = counts.pop(_ALL, 0)
+    return ScoredCounts(total, counts)
+
+
+async def list_most_scored_rooms(services: Services, limit: int) -> list[RoomId]:
+    keys = await _list_pieces(services)
+    readings = [services.redis.zrevrange(key, 0, limit, withscores=True) for key in keys]
+    pieces: Any = await asyncio.gather(*readings)
+    counts: Counter[str] = Counter()
+    for piece in pieces:
+        for member, count in piece:
+            counts[member.decode()] += int(count)
+    del counts[_ALL]
+    return [RoomId(member) for member, _ in counts.most_common(limit)]
+
+
+async def _list_pieces(services: Services) -> list[bytes]:
+    since_ms = services.clock.now_ms() - _WINDOW_MS
+    keys: Any = await services.redis.zrangebyscore(_PIECES, since_ms, "+inf")
+    return list(keys)
