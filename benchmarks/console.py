@@ -28,7 +28,7 @@ from engine.service.scored import record_scored_counts
 from engine.service.services import Services
 from tests.fake_telegram import FakeTelegram
 from tests.installation import PORT, Installation
-from tests.page.browser import open_browser
+from tests.page.browser import find_chromium, open_browser
 
 _ROOMS: Final = [f"ROM{number:011}" for number in range(1, 10_001)]
 _LISTEN: Final = f"127.0.0.1:{PORT}"
@@ -53,6 +53,9 @@ _READ_TIMES: Final = """() => {
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
+    if find_chromium() is None:
+        print("console  skipped: install Chromium to measure the operators' page")
+        return
     with (
         tempfile.TemporaryDirectory(prefix="codemojex-bench-") as home,
         Installation(Path(home), is_durable=False) as installation,
@@ -97,10 +100,10 @@ async def _open(page: Page, what: str, query: str, runs: int) -> list[Figure]:
     answers_ms = []
     paints_ms = []
     for _ in range(runs):
-        await asyncio.sleep(0.3)  # Chromium is still busy with the last page
         response = await page.goto(_ADDRESS + query)
         assert response is not None
         assert response.ok
+        await asyncio.sleep(0.3)  # Playwright's own scripts would delay the paint
         times = await page.wait_for_function(_READ_TIMES)
         answer_ms, paint_ms = await times.json_value()
         answers_ms.append(answer_ms)

@@ -25,10 +25,14 @@ SMALL_PHONE: Final[dict[str, Any]] = {"viewport": {"width": 320, "height": 568},
 _NAMES: Final = ("chromium", "chromium-browser", "google-chrome")
 
 
+def find_chromium() -> str | None:
+    return next(filter(None, map(shutil.which, _NAMES)), None)
+
+
 @asynccontextmanager
 async def open_browser() -> AsyncIterator[Browser]:
     """Chromium, if it is installed. Else the test is skipped, but in CI it fails."""
-    path = next(filter(None, map(shutil.which, _NAMES)), None)
+    path = find_chromium()
     if path is None:
         sentence = "no Chromium found; on Debian: apt-get install chromium fonts-noto-color-emoji"
         pytest.fail(sentence) if os.environ.get("CI") else pytest.skip(sentence)
