@@ -7,18 +7,15 @@ in one chat, several answers share a message.
 from __future__ import annotations
 
 import asyncio
-import os
-import socket
-import tempfile
 import time
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 from statistics import median
 from typing import Final
 
 import uvloop
 
 from benchmarks.figure import Figure
+from benchmarks.processes import choose_webhook_settings, find_pids, open_installation, read_cpu_s
 from engine.store.database import Database
 from engine.store.rooms import find_rooms
 from engine.store.rounds import find_open_rounds
@@ -33,22 +30,14 @@ _SETTINGS: Final = {"CODEMOJEX_CALLS_PER_SECOND": "0"}
 def measure(*, is_quick: bool) -> Iterator[Figure]:
     """Processor time of a guess that comes alone, and guesses answered a second."""
     runs = 3 if is_quick else 10
-    with (
-        tempfile.TemporaryDirectory(prefix="codemojex-bench-") as home,
-        Installation(Path(home)) as installation,
-    ):
+    with open_installation() as installation:
         cpu_ms, per_second = uvloop.run(_play(installation, runs))
     yield Figure("CPU of all processes for a single guess", median(cpu_ms), "ms")
     yield Figure("single guesses answered, one worker", median(per_second), "/s", aim="130")
 
 
 async def _play(installation: Installation, runs: int) -> tuple[list[float], list[float]]:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
-    settings = _SETTINGS | {
-        "CODEMOJEX_LISTEN": address,
-        "CODEMOJEX_PUBLIC_URL": f"http://{address}",
-    }
+    settings = _SETTINGS | choose_webhook_settings()
     cpu_ms = []
     per_second = []
     async with FakeTelegram(is_unlimited=True) as telegram:
@@ -60,10 +49,10 @@ async def _play(installation: Installation, runs: int) -> tuple[list[float], lis
         guesses = await _open_rounds(Database(installation.database_url), chats, player)
         await _guess_by_turns(chats, player, guesses, 5)  # statements and players are known now
         for _ in range(runs):
-            cpu_s = _cpu_s()
+            cpu_s = _sum_cpu_s(installation)
             for chat in chats * 4:
                 await _guess(chat, player, guesses[chat])
-            cpu_ms.append((_cpu_s() - cpu_s) / len(chats * 4) * 1000)
+            cpu_ms.append((_sum_cpu_s(installation) - cpu_s) / len(chats * 4) * 1000)
             began_s = time.perf_counter()
             await _guess_by_turns(chats, player, guesses, 15)
             per_second.append(len(chats) * 15 / (time.perf_counter() - began_s))
@@ -105,19 +94,5 @@ async def _guess(chat: Chat, player: User, guess: str) -> None:
     await wait_until(lambda: len(chat.sent) > shown, "the chat shows the answer")
 
 
-def _cpu_s() -> float:
-    """How long the processes that this one started, and theirs, have run on a core."""
-    used_s = {}
-    parents = {}
-    for stat in Path("/proc").glob("[0-9]*/stat"):
-        try:
-            fields = stat.read_text().rpartition(")")[2].split()
-        except OSError:  # it has just ended
-            continue
-        pid = int(stat.parent.name)
-        parents[pid] = int(fields[1])
-        used_s[pid] = (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-    ours = {os.getpid()}
-    while grown := {pid for pid, parent in parents.items() if parent in ours} - ours:
-        ours |= grown
-    return sum(used_s[pid] for pid in ours - {os.getpid()})
+def _sum_cpu_s(installation: Installation) -> float:
+    return sum(read_cpu_s(pid) for pid in find_pids(installation).values())

@@ -7,18 +7,16 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import socket
-import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from pathlib import Path
 from statistics import quantiles
 from typing import Final
 
 import uvloop
 
 from benchmarks.figure import Figure
+from benchmarks.processes import choose_webhook_settings, open_installation
 from engine.game.model import Round
 from engine.store.database import Database
 from engine.store.rooms import find_rooms
@@ -43,18 +41,13 @@ Waits = Mapping[str, list[float]]
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
     for count in _GROUPS[:1] if is_quick else _GROUPS:
-        with (
-            tempfile.TemporaryDirectory(prefix="codemojex-bench-") as home,
-            Installation(Path(home), is_durable=False) as installation,
-        ):
+        with open_installation(is_durable=False) as installation:
             yield from uvloop.run(_play(installation, count, seconds=20 if is_quick else 60))
 
 
 async def _play(installation: Installation, count: int, seconds: int) -> list[Figure]:
     """Let groups join one after the other, and then play for some time."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
-    settings = {"CODEMOJEX_LISTEN": address, "CODEMOJEX_PUBLIC_URL": f"http://{address}"}
+    settings = choose_webhook_settings()
     waits: Waits = {"new boards": [], "answers": [], "reveals": []}
     database = Database(installation.database_url)
     async with FakeTelegram() as telegram:

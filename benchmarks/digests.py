@@ -7,11 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import random
-import socket
-import tempfile
 import time
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 from statistics import quantiles
 from typing import Final
 
@@ -20,6 +17,7 @@ from sqlalchemy import text
 
 from benchmarks.chats import Group, Waits
 from benchmarks.figure import Figure
+from benchmarks.processes import choose_webhook_settings, open_installation
 from bot.runtime import open_services
 from bot.settings import load_settings
 from engine.game.days import day_of
@@ -69,10 +67,7 @@ _MAKE_DUE: Final = "UPDATE chats SET digest_ms = CAST(substr(id, 4) AS bigint) W
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
-    with (
-        tempfile.TemporaryDirectory(prefix="codemojex-bench-") as home,
-        Installation(Path(home), is_durable=False) as installation,
-    ):
+    with open_installation(is_durable=False) as installation:
         yield from uvloop.run(_play(installation, seconds=20 if is_quick else 60))
         count = 500 if is_quick else 2_000
         written_s = uvloop.run(_write(installation, count))
@@ -81,9 +76,7 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
 
 async def _play(installation: Installation, seconds: int) -> list[Figure]:
     """Let groups play, first without digests and then while those of all chats are due."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
-    settings = {"CODEMOJEX_LISTEN": address, "CODEMOJEX_PUBLIC_URL": f"http://{address}"}
+    settings = choose_webhook_settings()
     waits: Waits = {"new boards": [], "answers": [], "reveals": []}
     database = Database(installation.database_url)
     async with FakeTelegram() as telegram:

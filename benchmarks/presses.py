@@ -7,18 +7,16 @@ them.
 from __future__ import annotations
 
 import asyncio
-import socket
-import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 from statistics import quantiles
 from typing import Final
 
 import uvloop
 
 from benchmarks.figure import Figure
+from benchmarks.processes import choose_webhook_settings, open_installation
 from tests.fake_telegram import Chat, FakeTelegram, Message, User
 from tests.installation import Installation
 from tests.telegram.guessing import live_boards
@@ -41,10 +39,7 @@ class _Waits:
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
     runs = 1 if is_quick else 5
-    with (
-        tempfile.TemporaryDirectory(prefix="codemojex-bench-") as home,
-        Installation(Path(home)) as installation,
-    ):
+    with open_installation() as installation:
         waits = uvloop.run(_play(installation, runs))
     yield _find_median("toast of a tap that comes alone, p50", waits.alone)
     yield _find_median("score of a tapped guess that comes alone, p50", waits.scores_alone)
@@ -63,9 +58,7 @@ def _find_p99(what: str, waits_ms: Sequence[float]) -> Figure:
 
 
 async def _play(installation: Installation, runs: int) -> _Waits:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
-    settings = {"CODEMOJEX_LISTEN": address, "CODEMOJEX_PUBLIC_URL": f"http://{address}"}
+    settings = choose_webhook_settings()
     waits = _Waits()
     async with FakeTelegram(is_unlimited=True) as telegram:
         await asyncio.to_thread(installation.configure, telegram.url, telegram.token, **settings)

@@ -7,12 +7,8 @@ fake Telegram posts as many updates at once as the real one.
 from __future__ import annotations
 
 import asyncio
-import os
-import socket
-import tempfile
 import time
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 from statistics import median
 from typing import Any, Final
 
@@ -21,6 +17,7 @@ from sqlalchemy import func, select
 from telegram import Bot, Update
 
 from benchmarks.figure import Figure, compare
+from benchmarks.processes import choose_webhook_settings, open_installation, read_cpu_s
 from engine.store.database import Database
 from engine.store.rooms import find_rooms
 from engine.store.rounds import find_open_rounds
@@ -38,10 +35,7 @@ Updates = Sequence[dict[str, Any]]
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
     """Guesses a second, and what a post costs the bot beside what the library takes to read one."""
-    with (
-        tempfile.TemporaryDirectory(prefix="codemojex-bench-") as home,
-        Installation(Path(home)) as installation,
-    ):
+    with open_installation() as installation:
         runs = uvloop.run(_play(installation, *((1, 4_000) if is_quick else (5, 20_000))))
     yield Figure(
         "guesses posted and on their lanes, one bot", median(runs["posted"]), "/s", aim="4,000"
@@ -58,12 +52,7 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
 
 
 async def _play(installation: Installation, runs: int, size: int) -> dict[str, list[float]]:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
-    settings = _UNBOUNDED | {
-        "CODEMOJEX_LISTEN": address,
-        "CODEMOJEX_PUBLIC_URL": f"http://{address}",
-    }
+    settings = _UNBOUNDED | choose_webhook_settings()
     results: dict[str, list[float]] = {"posted": [], "cpu_us": [], "parse_us": [], "scored": []}
     async with FakeTelegram(is_unlimited=True) as telegram:
         await asyncio.to_thread(installation.configure, telegram.url, telegram.token, **settings)
@@ -74,10 +63,10 @@ async def _play(installation: Installation, runs: int, size: int) -> dict[str, l
         for _ in range(runs):
             updates = load.guess(size)
             results["parse_us"].append(_parse_us(updates[:2_000]))
-            began_s, cpu_s = time.perf_counter(), _cpu_s(bot)
+            began_s, cpu_s = time.perf_counter(), read_cpu_s(bot)
             await load.post(updates)
             results["posted"].append(size / (time.perf_counter() - began_s))
-            results["cpu_us"].append((_cpu_s(bot) - cpu_s) / size * 1e6)
+            results["cpu_us"].append((read_cpu_s(bot) - cpu_s) / size * 1e6)
         await asyncio.to_thread(installation.start, "worker")
         await load.wait_until_scored()
         for _ in range(runs):
@@ -163,9 +152,3 @@ def _parse_us(updates: Updates) -> float:
     for update in updates:
         Update.de_json(update, bot)
     return (time.process_time() - began_s) / len(updates) * 1e6
-
-
-def _cpu_s(pid: int) -> float:
-    """How long a process has run on a core."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")

@@ -77,15 +77,16 @@ class Installation:
         )
 
     def start(self, name: str) -> None:
-        """Start ``bot`` or a worker, and return once it is ready."""
+        """Start ``up``, ``bot`` or a worker, and return once it is ready."""
         log = self.home / f"{name}.log"
         environment = self._environment
-        if name != "bot":
+        command = name if name in {"up", "bot"} else "worker"
+        if command == "worker":
             environment = environment | {"CODEMOJEX_LISTEN": "127.0.0.1:0"}
         with log.open("ab") as output:
             seen = output.tell()
             self.processes[name] = subprocess.Popen(
-                self._command("bot" if name == "bot" else "worker"),
+                self._command(command),
                 cwd=self.home,
                 env=environment,
                 stdout=output,
