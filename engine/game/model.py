@@ -1,13 +1,14 @@
 """Rooms, rounds and players, as the database has them. Times are in ms by the queue's clock."""
 
 from dataclasses import asdict, dataclass, field, replace
-from typing import NamedTuple, NewType
+from typing import Literal, NamedTuple, NewType
 
 from engine.game.days import end_of_day_ms
 from engine.game.rules import Size
 from engine.game.themes import Theme
 from engine.ids import ChatId, PlayerId, RoomId, RoundId
 
+RoundState = Literal["open", "paused", "counting", "over"]
 Source = NewType("Source", str)
 """Names the message, press or page action that a request was. A second delivery has the same."""
 
@@ -192,6 +193,13 @@ class Round:
     def is_time_up(self, now_ms: int) -> bool:
         """Whether the deadline has passed. A stopped clock has none."""
         return self.deadline_ms is not None and self.deadline_ms < now_ms
+
+    def state_at(self, now_ms: int) -> RoundState:
+        if self.over_ms is not None:
+            return "over"
+        if self.deadline_ms is None:
+            return "paused"
+        return "counting" if self.is_time_up(now_ms) else "open"
 
     def time_left_ms(self, now_ms: int) -> int:
         return self.remaining_ms if self.deadline_ms is None else max(0, self.deadline_ms - now_ms)

@@ -6,8 +6,8 @@ from dataclasses import replace
 from engine.game.messages import Contribution, RoundOver
 from engine.game.narrowing import PlayedGuess, measure_halvings
 from engine.game.rules import find_size
+from engine.service.pages import LISTED_ON_PAGE
 from engine.service.services import Services
-from engine.service.views import LISTED_ON_PAGE
 from engine.store.guesses import list_oldest_guesses
 from engine.store.outbox import OutgoingMessage, save_content
 

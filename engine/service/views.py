@@ -1,4 +1,4 @@
-"""Boards, profiles, lists and the views of the room's page."""
+"""What a chat reads on request: help, boards, profiles and tables of winners."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -8,7 +8,6 @@ from zoneinfo import ZoneInfo
 
 from engine.game.messages import (
     BoardUpdate,
-    EndReason,
     HelpPage,
     Profile,
     Reason,
@@ -17,29 +16,24 @@ from engine.game.messages import (
     Top,
     Winner,
 )
-from engine.game.model import Account, Place, Room, Round
-from engine.game.rules import FULL_PLACE, STEP, Size
+from engine.game.model import Account, Place, Room, Round, RoundState
+from engine.game.rules import Size
 from engine.game.themes import Theme
-from engine.ids import PlayerId, RoomId, RoundId
+from engine.ids import PlayerId, RoundId
 from engine.service.requests import Request, refuse, reply
 from engine.service.services import Outcome, Services
 from engine.store.guesses import (
-    ListedGuess,
     count_guesses_of,
     find_best_guesses,
     find_newest_guess,
     find_oldest_guesses,
-    list_best_guesses,
-    list_oldest_guesses,
-    rebuild_right_guess,
 )
 from engine.store.records import Wins, count_shared_wins, count_wins, read_time_zone
-from engine.store.rooms import find_player, find_room, get_rooms
+from engine.store.rooms import find_player, find_room
 from engine.store.rounds import newest_round
 from engine.store.statements import Connection
 
 PageName = Literal["start", "help", "rules", "language", "daily"]
-RoundState = Literal["open", "paused", "counting", "over"]
 
 LISTED: Final = 10
 """Guesses that a player's list shows."""
@@ -47,10 +41,6 @@ IN_TABLE: Final = 3
 """Winners that each table shows. A message has three tables, and must fit on a phone."""
 ON_BOARD: Final = 5
 """Guesses that a chat's board shows."""
-LISTED_ON_PAGE: Final = 500
-"""A page gets all guesses of a round up to this number."""
-BEST_ON_PAGE: Final = 100
-"""Of a round with more guesses, a page gets only the best."""
 
 
 async def show_help_page(services: Services, request: Request, name: PageName) -> Outcome:
@@ -100,7 +90,7 @@ async def read_board(sql: Connection, round_: Round, now_ms: int) -> Board:
         theme=round_.theme,
         keyboard=round_.theme.emoji_of(round_.keyboard),
         commitment=round_.commitment,
-        state=_name_state(round_, now_ms),
+        state=round_.state_at(now_ms),
         deadline_ms=round_.deadline_ms,
         remaining_ms=round_.time_left_ms(now_ms),
         best=best,
@@ -200,110 +190,6 @@ def _rank_winners(
     return tuple(ranked)
 
 
-@dataclass(frozen=True, slots=True)
-class Reveal:
-    reason: EndReason
-    secret: tuple[str, ...]
-    nonce: str
-    duration_ms: int
-
-
-@dataclass(frozen=True, slots=True)
-class RoundView:
-    """A round as its room's page shows it, without the secret while it is open.
-
-    ``keyboard`` has code and emoji of each key. ``worth`` has the points of an emoji by how many
-    places it is off. Of more than ``LISTED_ON_PAGE`` guesses, ``guesses`` has the best. ``hints``
-    are the codes of emoji that aren't hidden.
-
-    A code of the day has a ``day`` and at most ``most_guesses``. It has no ``over`` before the end
-    of that day, though its ``state`` is "over".
-    """
-
-    id: RoundId
-    size: str
-    worth: tuple[int, ...]
-    keyboard: tuple[tuple[str, str], ...]
-    commitment: str
-    state: RoundState
-    deadline_ms: int | None
-    remaining_ms: int
-    count: int
-    guesses: tuple[ListedGuess, ...]
-    hints: tuple[str, ...]
-    over: Reveal | None
-    day: int | None
-    most_guesses: int | None
-
-
-@dataclass(frozen=True, slots=True)
-class RoomView:
-    """A room as its page shows it: the chat's title and the newest round.
-
-    A private room also has the codes of the day.
-    """
-
-    title: str
-    is_private: bool
-    round: RoundView | None
-
-
-async def read_room_view(
-    services: Services, room_id: RoomId, player: PlayerId | None = None
-) -> RoomView:
-    """Read a room with its newest round. Of a long round, also read the guesses of ``player``."""
-    async with services.database.reading() as sql:
-        room = (await get_rooms(sql, [room_id]))[room_id]
-        round_ = await newest_round(sql, room_id)
-        if round_ is None:
-            return RoomView(room.title, room.is_private, None)
-        if round_.guess_count <= LISTED_ON_PAGE:
-            guesses = await list_oldest_guesses(sql, round_.id, LISTED_ON_PAGE)
-        else:
-            guesses = await list_best_guesses(sql, round_.id, BEST_ON_PAGE)
-            if player is not None:
-                guesses += await list_best_guesses(sql, round_.id, BEST_ON_PAGE, player)
-        if not guesses and round_.winner is not None:  # they were deleted after some months
-            guesses = [await rebuild_right_guess(sql, round_, round_.winner)]
-    now_ms = services.clock.now_ms()
-    round_view = RoundView(
-        id=round_.id,
-        size=round_.size.name,
-        worth=tuple(FULL_PLACE - STEP * off for off in range(round_.size.places)),
-        keyboard=tuple(zip(round_.keyboard, round_.theme.emoji_of(round_.keyboard), strict=True)),
-        commitment=round_.commitment,
-        state=_name_state(round_, now_ms),
-        deadline_ms=round_.deadline_ms,
-        remaining_ms=round_.remaining_ms,
-        count=round_.guess_count,
-        guesses=tuple(guesses),
-        hints=round_.hints,
-        over=_reveal(round_, now_ms),
-        day=round_.day,
-        most_guesses=round_.size.most_guesses,
-    )
-    return RoomView(room.title, room.is_private, round_view)
-
-
-def _reveal(round_: Round, now_ms: int) -> Reveal | None:
-    if round_.over_ms is None or not round_.is_revealed(now_ms):
-        return None
-    reason: EndReason = "expired"
-    if round_.winner is not None:
-        reason = "cracked"
-    elif round_.is_ended_early:
-        reason = "ended"
-    return Reveal(reason, round_.secret, round_.nonce, round_.over_ms - round_.opened_ms)
-
-
 async def _find_newest_round(sql: Connection, place: Place) -> Round | None:
     room = await find_room(sql, place)
     return None if room is None else await newest_round(sql, room.id)
-
-
-def _name_state(round_: Round, now_ms: int) -> RoundState:
-    if round_.over_ms is not None:
-        return "over"
-    if round_.deadline_ms is None:
-        return "paused"
-    return "counting" if round_.is_time_up(now_ms) else "open"

@@ -21,10 +21,10 @@ from bot.web.page.app import serve_local_page
 from engine.game.messages import Answer, DeletionOffer, Refusal
 from engine.game.model import Account, Source
 from engine.ids import RoomId
+from engine.service.pages import RoomView, read_room_view
 from engine.service.privacy import accept_deletion
 from engine.service.requests import Request
 from engine.service.services import Services
-from engine.service.views import RoomView, read_room_view
 from engine.store.rooms import find_player
 from tests.page.client import PageClient, add_many_guesses
 from tests.servers.proxy import Proxy

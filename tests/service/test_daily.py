@@ -19,10 +19,10 @@ from engine.game.messages import (
 )
 from engine.game.rules import DAILY
 from engine.service.daily import close_past_dailies, prepare_codes
+from engine.service.pages import read_room_view
 from engine.service.rounds import end_due_rounds
 from engine.service.scoring import score_guesses
 from engine.service.services import Outcome, Services
-from engine.service.views import read_room_view
 from engine.store.daily import find_code
 from tests.service.room import ANA, BEN, Room, claim, score_all, unsent
 

@@ -9,7 +9,7 @@ from bot.texts.render import Writer
 from engine.game.messages import Hint
 from engine.game.model import Account
 from engine.service.hints import choose_hint
-from engine.service.views import read_room_view
+from engine.service.pages import read_room_view
 from tests.service.room import ANA, BEN, Room, score_all
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)

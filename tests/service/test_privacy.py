@@ -12,12 +12,12 @@ from engine.game.messages import DeletionOffer, Profile, SealCheck, Top, Winner
 from engine.game.model import Account, Source
 from engine.service.maintenance import Maintenance
 from engine.service.operators import drain
+from engine.service.pages import read_room_view
 from engine.service.privacy import accept_deletion, continue_deletions
 from engine.service.requests import Request
 from engine.service.seals import explain_seal
 from engine.service.services import Outcome, Services
 from engine.service.status import list_waiting_players
-from engine.service.views import read_room_view
 from engine.store.history import list_history
 from engine.store.rooms import find_player
 from engine.store.tables import (

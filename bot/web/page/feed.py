@@ -17,8 +17,8 @@ import structlog
 from engine.game.model import Source
 from engine.ids import PlayerId, RoomId, RoundId
 from engine.service.changes import CHANGES
+from engine.service.pages import RoomView, read_room_view
 from engine.service.services import Services, is_outage, is_set_within
-from engine.service.views import RoomView, read_room_view
 from engine.store.guesses import ListedGuess
 
 _PAUSE_S: Final = 0.25
