@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import resource
 import socket
 from collections.abc import AsyncIterator, Iterator
 from typing import Final
@@ -22,9 +23,20 @@ class _Server(uvicorn.Server):
         yield
 
 
+def raise_file_limit() -> None:
+    """Allow as many connections as the system does.
+
+    Each open page keeps a connection, and systemd starts a process with a limit of 1,024.
+    """
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    with contextlib.suppress(ValueError):  # macOS may refuse its own "unlimited"
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+
+
 @contextlib.asynccontextmanager
 async def serve(address: str, app: ASGIApp) -> AsyncIterator[int]:
     """Serve an application at ``HOST:PORT``, and give its port: any free port for 0."""
+    raise_file_limit()
     host, _, port = address.rpartition(":")
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     try:
