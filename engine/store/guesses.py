@@ -53,14 +53,24 @@ _SELECT_BEST: Final = (
     .order_by(guesses.c.is_probe, guesses.c.points.desc(), guesses.c.seq)
     .limit(_LIMIT)
 )
-_FIRST_SEQ: Final = func.min(guesses.c.seq)
+_MOST_REPEATS: Final = 200
+"""A player who repeated good guesses more often gets a shorter list of the best."""
 # The first to make a guess may be another player, so ``IS_FIRST`` doesn't help here.
-_SELECT_BEST_OF_PLAYER: Final = (
-    select(_FIRST_SEQ.label("seq"), *_LISTED)
-    .join(players, guesses.c.player == players.c.id)
+_TOP_OF_PLAYER: Final = (
+    select(guesses)
     .where(_IS_COUNTED, guesses.c.player == bindparam("player_id"))
-    .group_by(*_LISTED, guesses.c.is_probe)
-    .order_by(guesses.c.is_probe, guesses.c.points.desc(), _FIRST_SEQ)
+    .order_by(guesses.c.is_probe, guesses.c.points.desc(), guesses.c.seq)
+    .limit(_LIMIT + _MOST_REPEATS)
+    .subquery()
+)
+_TOP: Final = _TOP_OF_PLAYER.c
+_LISTED_OF_TOP: Final = (_TOP.player, players.c.name, _TOP.codes, _TOP.points, _TOP.is_counted)
+_FIRST_SEQ: Final = func.min(_TOP.seq)
+_SELECT_BEST_OF_PLAYER: Final = (
+    select(_FIRST_SEQ.label("seq"), *_LISTED_OF_TOP)
+    .join(players, _TOP.player == players.c.id)
+    .group_by(*_LISTED_OF_TOP, _TOP.is_probe)
+    .order_by(_TOP.is_probe, _TOP.points.desc(), _FIRST_SEQ)
     .limit(_LIMIT)
 )
 
@@ -188,9 +198,9 @@ async def _list_guesses(
     sql: Connection, query: Select[Any], **parameters: Any
 ) -> list[ListedGuess]:
     listed = []
-    for row in await sql.execute(query, parameters):
-        codes = tuple(row.codes.split())
-        guess = ListedGuess(row.seq, row.player, row.name, codes, row.points, row.is_counted)
+    rows: Iterable[Sequence[Any]] = await sql.execute(query, parameters)
+    for seq, player, name, codes, points, is_counted in rows:
+        guess = ListedGuess(seq, player, name, tuple(codes.split()), points, is_counted)
         listed.append(guess)
     return listed
 

@@ -222,7 +222,7 @@ guesses: Final = Table(
     _flag("is_repeated", server_default=false()),
     _text("source", unique=True),
     Index(None, "round", "seq"),
-    Index("ix_guesses_of_player", "player", "round", text("points DESC"), "seq"),
+    Index("ix_guesses_best_of_player", "player", "round", "is_probe", text("points DESC"), "seq"),
     _partial_index("ix_guesses_codes", "round", "codes", where=IS_FIRST),
     _partial_index(
         "ix_guesses_best", "round", "is_probe", text("points DESC"), "seq", where=IS_FIRST

@@ -1,4 +1,4 @@
-"""Boards and reveals cost the same after any number of guesses."""
+"""Boards, reveals and the lists of players cost the same after any number of guesses."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ from engine.store.guesses import (
 )
 from engine.store.rooms import lock_room_at, save_player
 from engine.store.rounds import add_round, close_round, newest_round
+from engine.store.statements import Connection
 
 COUNT = 30_000
 MINTER = IdMinter(1)
@@ -39,9 +40,10 @@ async def test_a_flooded_round_has_its_board_and_its_reveal_within_milliseconds(
 ) -> None:
     round_ = await _open_round(database)
     players = await _create_players(database, 20)
+    turns = [players[0]] * 80 + players  # the first player makes 81 of 100 guesses
     for first in range(0, COUNT, 5_000):
         async with database.transaction() as sql:
-            await add_guesses(sql, _create_guesses(round_, players, first, 5_000))
+            await add_guesses(sql, _create_guesses(round_, turns, first, 5_000))
     async with database.reading() as sql:
         found = await newest_round(sql, round_.room)
         best = await find_best_guesses(sql, round_, 5)
@@ -53,14 +55,28 @@ async def test_a_flooded_round_has_its_board_and_its_reveal_within_milliseconds(
             await find_newest_guess(sql, round_)
             await find_best_players(sql, round_.id, 10)
             seconds.append(time.perf_counter() - started_s)
+        flooder_s = await _time_own_best(sql, round_, players[0])
+        other_s = await _time_own_best(sql, round_, players[1])
     assert found is not None
     assert (found.guess_count, found.player_count) == (COUNT, 20)
     assert (len(best), len(leaders)) == (5, 10)
-    assert sum(leader.guesses for leader in leaders) == COUNT / 2
+    assert [leader.guesses for leader in leaders] == [COUNT / 100] * 10
+    assert flooder_s < 5 * other_s
     assert min(seconds) < 0.03
     async with database.transaction() as sql:
         closed = await close_round(sql, round_.id, 1, None)
         assert (closed.guess_count, closed.player_count) == (COUNT, 20)
+
+
+async def _time_own_best(sql: Connection, round_: Round, player: PlayerId) -> float:
+    """Return the seconds of the quickest of some readings of a player's best guesses."""
+    seconds = []
+    for _ in range(10):
+        started_s = time.perf_counter()
+        best = await find_best_guesses(sql, round_, 10, player)
+        seconds.append(time.perf_counter() - started_s)
+        assert len(best) == 10
+    return min(seconds)
 
 
 async def _open_round(database: Database) -> Round:
