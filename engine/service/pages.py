@@ -1,6 +1,6 @@
 """A room and its newest round, as the room's page shows them."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from engine.game.messages import (
@@ -73,10 +73,7 @@ class RoomView:
     round: RoundView | None
 
 
-async def read_room_view(
-    services: Services, room_id: RoomId, player: PlayerId | None = None
-) -> RoomView:
-    """Read a room with its newest round. Of a long round, also read the guesses of ``player``."""
+async def read_room_view(services: Services, room_id: RoomId) -> RoomView:
     async with services.database.reading() as sql:
         room = (await get_rooms(sql, [room_id]))[room_id]
         round_ = await newest_round(sql, room_id)
@@ -86,12 +83,23 @@ async def read_room_view(
             guesses = await list_oldest_guesses(sql, round_.id, LISTED_ON_PAGE)
         else:
             guesses = await list_best_guesses(sql, round_.id, BEST_ON_PAGE)
-            if player is not None:
-                guesses += await list_best_guesses(sql, round_.id, BEST_ON_PAGE, player)
         if not guesses and round_.winner is not None:  # they were deleted after some months
             guesses = [await rebuild_right_guess(sql, round_, round_.winner)]
-    now_ms = services.clock.now_ms()
-    round_view = RoundView(
+    round_view = _build_round_view(round_, guesses, services.clock.now_ms())
+    return RoomView(room.title, room.is_private, round_view)
+
+
+async def add_own_guesses(services: Services, view: RoomView, player: PlayerId) -> RoomView:
+    """Add a player's best guesses to the view of a long round."""
+    assert view.round is not None  # noqa: S101 - for the type checker
+    async with services.database.reading() as sql:
+        own = await list_best_guesses(sql, view.round.id, BEST_ON_PAGE, player)
+    guesses = (*view.round.guesses, *own)
+    return replace(view, round=replace(view.round, guesses=guesses))
+
+
+def _build_round_view(round_: Round, guesses: list[ListedGuess], now_ms: int) -> RoundView:
+    return RoundView(
         id=round_.id,
         size=round_.size.name,
         worth=tuple(FULL_PLACE - STEP * off for off in range(round_.size.places)),
@@ -107,7 +115,6 @@ async def read_room_view(
         day=round_.day,
         most_guesses=round_.size.most_guesses,
     )
-    return RoomView(room.title, room.is_private, round_view)
 
 
 def _reveal(round_: Round, now_ms: int) -> Reveal | None:

@@ -145,12 +145,12 @@ async def test_a_room_is_read_for_all_who_watch_at_once_and_a_stop_waits_for_nob
         reads_s.append(time.monotonic())
         return await read_room_view(services, room_id)
 
-    monkeypatch.setattr(feed, "read_room_view", count)
     async with httpx.AsyncClient(limits=httpx.Limits(max_connections=None)) as http:
         async with serve_local_page(room.services, room.place, ANA, 0) as address:
             http.base_url = httpx.URL(address)
             watchers = [PageClient(http) for _ in range(50)]
-            await watchers[0].open()
+            await watchers[0].open()  # its stream reads the room, and ends before the others begin
+            monkeypatch.setattr(feed, "read_room_view", count)
             following = [asyncio.create_task(watcher.follow()) for watcher in watchers]
             await wait_until(
                 lambda: all(watcher.states for watcher in watchers), "everybody sees the room"
@@ -175,11 +175,10 @@ async def test_of_very_many_guesses_a_page_gets_the_best_and_its_own(
     round_ = await room.round()
     await client.post("guess", round=round_.id, guess=[round_.keyboard[0]] * 4)
     await add_many_guesses(room)
-    await client.follow(states=2)
-    first, second = (state["round"] for state in client.states)
-    assert first["count"] == second["count"] == 601
-    assert [guess[2] for guess in second["guesses"]] == ["Ben"] * 100
-    assert first["guesses"][:100] == second["guesses"]
+    await client.follow(states=1)
+    first = client.states[0]["round"]
+    assert first["count"] == 601
+    assert [guess[2] for guess in first["guesses"][:100]] == ["Ben"] * 100
     assert [guess[3] for guess in first["guesses"][100:]] == [[round_.keyboard[0]] * 4]
 
 

@@ -9,7 +9,7 @@ import json
 import time
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
 from typing import Any, Final
 
 import structlog
@@ -17,7 +17,7 @@ import structlog
 from engine.game.model import Source
 from engine.ids import PlayerId, RoomId, RoundId
 from engine.service.changes import CHANGES
-from engine.service.pages import RoomView, read_room_view
+from engine.service.pages import RoomView, add_own_guesses, read_room_view
 from engine.service.services import Services, is_outage, is_set_within
 from engine.store.guesses import ListedGuess
 
@@ -30,8 +30,6 @@ _STREAM_S: Final = 3600
 _SILENCE_S: Final = 20
 """A subscription that stays silent for this time is dead. From half of it on, pings ask."""
 _WOKEN_AT_ONCE: Final = 25
-
-_ENCODER: Final = json.JSONEncoder(separators=(",", ":"), default=asdict)
 
 _log = structlog.get_logger(__name__)
 
@@ -81,21 +79,38 @@ class _WatchedRoom:
             return False
         return self.view.round.count > len(self._guesses)
 
+    def take_view_for(self, reader: _Reader) -> RoomView:
+        """Return the room with all guesses that were read. They count as delivered."""
+        reader.round = self.round_id
+        reader.guesses = len(self._guesses)
+        return self._build_view(skipped=0)
+
     def take_news_for(self, reader: _Reader) -> bytes:
         """Encode the room with the guesses that ``reader`` lacks. They count as delivered."""
-        assert self.view is not None  # noqa: S101 - readers are woken once the room was read
         if reader.round != self.round_id:
             reader.round = self.round_id
             reader.guesses = 0
         if reader.guesses not in self._encoded:
-            view = self.view
-            if view.round is not None:
-                news = tuple(self._guesses[reader.guesses :])
-                view = replace(view, round=replace(view.round, guesses=news))
-            self._encoded[reader.guesses] = _ENCODER.encode(view).encode()
+            self._encoded[reader.guesses] = _encode(self._build_view(skipped=reader.guesses))
         state = self._encoded[reader.guesses]
         reader.guesses = len(self._guesses)
         return state
+
+    def _build_view(self, skipped: int) -> RoomView:
+        assert self.view is not None  # noqa: S101 - readers are woken once the room was read
+        if self.view.round is None:
+            return self.view
+        news = tuple(self._guesses[skipped:])
+        return replace(self.view, round=replace(self.view.round, guesses=news))
+
+
+def _encode(view: RoomView) -> bytes:
+    return json.dumps(view, separators=(",", ":"), default=_list_fields).encode()
+
+
+def _list_fields(view: Any) -> dict[str, Any]:
+    """``dataclasses.asdict`` would copy each guess, which takes longer than reading it."""
+    return {each.name: getattr(view, each.name) for each in fields(view)}
 
 
 class RoomFeed:
@@ -180,15 +195,18 @@ class RoomFeed:
                     yield b":\n\n"
                     continue
                 reader.has_news.clear()
-                if room.lacks_guesses_for(reader):
-                    own = await read_room_view(self._services, room_id, player)
-                    yield self._to_event(_ENCODER.encode(own).encode())
-                yield self._to_event(room.take_news_for(reader))
+                yield self._to_event(await self._take_state(room, reader, player))
         finally:
             room.readers.remove(reader)
             if not room.readers:
                 room.following.cancel()
                 del self._rooms[room_id]
+
+    async def _take_state(self, room: _WatchedRoom, reader: _Reader, player: PlayerId) -> bytes:
+        if not room.lacks_guesses_for(reader):
+            return room.take_news_for(reader)
+        view = room.take_view_for(reader)
+        return _encode(await add_own_guesses(self._services, view, player))
 
     def _to_event(self, state: bytes) -> bytes:
         """Write an event. Only the clock differs between readers, so it is put before the state."""
