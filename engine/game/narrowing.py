@@ -31,6 +31,9 @@ def measure_halvings(size: Size, guesses: Iterable[PlayedGuess]) -> dict[PlayerI
     halvings: dict[PlayerId, float] = defaultdict(float)
     columns = _list_codes(size.emoji, size.places)
     for guess in guesses:
+        if len(columns[0]) == 1:  # only the hidden code is left
+            halvings.setdefault(guess.player, 0)
+            continue
         guessed_keys = [keys.setdefault(code, len(keys)) for code in guess.codes]
         fits = _find_fitting_codes(columns, guessed_keys, guess.points)
         left = fits.count(1)
