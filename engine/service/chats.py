@@ -23,8 +23,7 @@ async def close_chat(services: Services, chat_ref: int) -> None:
     async with services.database.transaction() as sql:
         room_ids = await find_room_ids_of_chat(sql, chat_ref)
         await save_reachability(sql, chat_ref, is_reachable=False)
-    for room_id in room_ids:
-        await sync_levers(services, room_id)
+    await sync_levers(services, *room_ids)
 
 
 async def reopen_chat(services: Services, chat_ref: int, *, moves_boards: bool = True) -> None:
@@ -41,8 +40,7 @@ async def reopen_chat(services: Services, chat_ref: int, *, moves_boards: bool =
             if moves_boards:
                 await update_room(sql, room.id, board_sent_ms=0)  # else a young board stays there
             messages += await write_messages(services, sql, room, BoardUpdate(moves_boards))
-    for room_id in room_ids:
-        await sync_levers(services, room_id)
+    await sync_levers(services, *room_ids)
     await enqueue_messages(services, messages)
 
 

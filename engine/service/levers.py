@@ -1,14 +1,18 @@
 """Reads a room's ceiling, weight, caps and pause, and brings them from its row into the queue."""
 
+import asyncio
 import re
+from collections.abc import Iterator, Sequence
 from dataclasses import fields
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from engine.game.model import Levers, Room
 from engine.ids import RoomId
 from engine.lanes import Lanes
 from engine.service.services import Services
 from engine.store.rooms import get_rooms
+
+_SYNCED_AT_ONCE: Final = 200
 
 
 class BadLeverError(Exception):
@@ -50,25 +54,33 @@ def find_levers_in_force(sources: dict[str, Levers]) -> dict[str, LeverInForce]:
     return found
 
 
-async def sync_levers(services: Services, room_id: RoomId) -> None:
-    """Give the queue the levers and the pause that the room's row has.
+async def sync_levers(services: Services, *room_ids: RoomId) -> None:
+    """Give the queue the levers and the pauses that the rows of rooms have.
 
-    Another process may bring an older row into force at the same time. So the row is read again
-    afterwards, until it is the row that was applied last.
+    Another process may bring an older row into force at the same time. So the rows are read again
+    afterwards, until they are the rows that were applied last.
 
     A room may be gone: that of a supergroup, once the bot learns which group became it.
     """
-    applied = None
-    room = await _read_room(services, room_id)
-    while room is not None and room != applied:
-        await _apply_levers(services.guesses.of(room.id), room)
-        applied = room
-        room = await _read_room(services, room_id)
+    rooms = await _read_rooms(services, room_ids)
+    while rooms:
+        changes = [_apply_levers(services.guesses.of(room.id), room) for room in rooms]
+        await asyncio.gather(*changes)
+        applied = rooms
+        rooms = await _read_rooms(services, [room.id for room in applied])
+        rooms -= applied
 
 
-async def _read_room(services: Services, room_id: RoomId) -> Room | None:
+def split_for_sync(room_ids: Sequence[RoomId]) -> Iterator[Sequence[RoomId]]:
+    """Split many rooms into batches. A batch shares its round trips, and delays guesses little."""
+    for first in range(0, len(room_ids), _SYNCED_AT_ONCE):
+        yield room_ids[first : first + _SYNCED_AT_ONCE]
+
+
+async def _read_rooms(services: Services, room_ids: Sequence[RoomId]) -> set[Room]:
     async with services.database.reading() as sql:
-        return (await get_rooms(sql, [room_id])).get(room_id)
+        rooms = await get_rooms(sql, room_ids)
+    return set(rooms.values())
 
 
 async def _apply_levers(lanes: Lanes, room: Room) -> None:

@@ -7,7 +7,7 @@ from engine.game.days import DAY_MS
 from engine.service.daily import close_past_dailies, prepare_codes
 from engine.service.digests import STEP_MS, write_due_digests
 from engine.service.languages import restore_chosen_languages
-from engine.service.levers import sync_levers
+from engine.service.levers import split_for_sync, sync_levers
 from engine.service.operators import sync_global_pause
 from engine.service.outbox import enqueue_messages
 from engine.service.privacy import GRACE_MS, continue_deletions
@@ -69,10 +69,10 @@ class Maintenance:
         await sync_global_pause(services)
         async with services.database.reading() as sql:
             room_ids = await find_rooms_to_sync(sql)
-        for room_id in room_ids:
+        for batch in split_for_sync(room_ids):
             if self._stop.is_set():
                 return
-            await sync_levers(services, room_id)
+            await sync_levers(services, *batch)
         await restore_chosen_languages(services)
         await services.redis.set(LEVERS_SYNCED, runs)
 

@@ -11,7 +11,7 @@ from typing import Final
 from engine.game.messages import AdminAction, Message
 from engine.game.model import Levers, Room
 from engine.ids import ACTION, ActionId, PlayerId, RoomId
-from engine.service.levers import sync_levers
+from engine.service.levers import split_for_sync, sync_levers
 from engine.service.requests import run_operator_command
 from engine.service.rooms import save_pauses
 from engine.service.services import Services
@@ -63,8 +63,8 @@ async def set_plan(
         before = {lever: getattr(old_levers, lever) for lever in changes}
         await _record(services, sql, operator, Action(Verb.SET, f"plan {name}", before, changes))
         rooms = await find_room_ids_on_plan(sql, name)
-    for room in rooms:
-        await sync_levers(services, room)
+    for batch in split_for_sync(rooms):
+        await sync_levers(services, *batch)
     return rooms
 
 

@@ -8,13 +8,13 @@ from collections.abc import Callable
 import pytest
 from redis.asyncio import Redis
 
-from engine.ids import CHAT, ROOM
+from engine.game.model import Levers
 from engine.service.maintenance import LEVERS_SYNCED, Maintenance
 from engine.service.operators import set_plan
 from engine.service.services import Services, repeat
+from engine.store.plans import save_plan
 from engine.store.rooms import find_rooms_to_sync
-from engine.store.statements import insert_new
-from engine.store.tables import chats, rooms
+from tests.service.plans import add_rooms_on_plan
 from tests.service.room import OLGA, Room
 from tests.waiting import wait_until
 
@@ -58,8 +58,9 @@ async def test_the_heartbeat_renews_its_node_number_after_an_unknown_error(
 
 
 async def test_rounds_end_while_the_levers_of_many_rooms_are_restored(
-    room: Room, pass_time: PassTime
+    room: Room, pass_time: PassTime, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("engine.service.levers._SYNCED_AT_ONCE", 1)  # as slow as many more rooms
     services = room.services
     await set_plan(services, OLGA, "gold", {"ceiling": 3})
     await _create_rooms_on_plan(services, "gold", 2_000)
@@ -78,6 +79,17 @@ async def test_rounds_end_while_the_levers_of_many_rooms_are_restored(
     await asyncio.wait_for(maintenance, 20)
 
 
+async def test_the_levers_of_many_rooms_are_restored_in_few_round_trips(services: Services) -> None:
+    async with services.database.transaction() as sql:
+        await save_plan(sql, "gold", Levers(ceiling=3))
+    await _create_rooms_on_plan(services, "gold", 450)
+    before = await services.redis.info("stats")
+    await Maintenance(services).restore_messages_and_levers()
+    after = await services.redis.info("stats")
+    assert await services.redis.zcount("emq:{cm}:glimit", 3, 3) == 450
+    assert after["total_reads_processed"] - before["total_reads_processed"] < 450
+
+
 async def test_a_room_without_levers_needs_nothing_after_a_restart_of_redis(room: Room) -> None:
     await room.post("/newgame")
     async with room.services.database.reading() as sql:
@@ -85,31 +97,5 @@ async def test_a_room_without_levers_needs_nothing_after_a_restart_of_redis(room
 
 
 async def _create_rooms_on_plan(services: Services, plan: str, count: int) -> None:
-    """Create rooms in SQL alone."""
-    new_chats = []
-    new_rooms = []
-    for number in range(count):
-        chat = services.ids.mint(CHAT)
-        new_chats.append(
-            {
-                "id": chat,
-                "chat_ref": -10_000 - number,
-                "is_private": False,
-                "title": "",
-                "is_unreachable": False,
-            }
-        )
-        new_rooms.append(
-            {
-                "id": services.ids.mint(ROOM),
-                "chat": chat,
-                "thread": 0,
-                "paused_by_chat": False,
-                "paused_by_operator": False,
-                "board_sent_ms": 0,
-                "plan": plan,
-            }
-        )
     async with services.database.transaction() as sql:
-        await insert_new(sql, chats, new_chats)
-        await insert_new(sql, rooms, new_rooms)
+        await add_rooms_on_plan(sql, services.ids.mint, plan, range(-10_000 - count, -10_000))
