@@ -102,16 +102,7 @@ async def open_daily(
         daily = rounds.daily
         if daily is not None and daily.is_decided:
             return await _describe_result(sql, daily, player, now_ms)
-        board = BoardUpdate(is_new=True)
-        if daily is not None and daily.over_ms is None:
-            return board
-        reveal = await _end_running_round(services, sql, rounds.running, now_ms)
-        if daily is None:
-            round_id = RoundId(services.ids.mint(ROUND))
-            await add_round(sql, _build_round(code, round_id, room, rounds.next_number, now_ms))
-        else:
-            await update_round(sql, daily.id, number=rounds.next_number, over_ms=None)
-        return (board,) if reveal is None else (reveal, board)
+        return await _begin_or_continue(services, sql, rounds, code, now_ms)
 
     return await run_room_command(services, request, change)
 
@@ -120,6 +111,7 @@ async def open_daily(
 class _LockedRounds:
     """The open round of a room, and its round with the code of a day. They can be the same."""
 
+    room: Room
     running: Round | None
     daily: Round | None
     next_number: int
@@ -128,7 +120,7 @@ class _LockedRounds:
 async def _lock_rounds(sql: Connection, room: Room, day: int) -> _LockedRounds:
     last = await newest_round(sql, room.id)
     if last is None:
-        return _LockedRounds(None, None, next_number=1)
+        return _LockedRounds(room, None, None, next_number=1)
     daily_id = await find_round_of_day(sql, room.id, day)
     round_ids = {last.id}
     if daily_id is not None:
@@ -136,6 +128,7 @@ async def _lock_rounds(sql: Connection, room: Room, day: int) -> _LockedRounds:
     locked = await lock_rounds(sql, round_ids)
     newest = locked[last.id].round
     return _LockedRounds(
+        room=room,
         running=newest if newest.over_ms is None else None,
         daily=locked[daily_id].round if daily_id else None,
         next_number=newest.number + 1,
@@ -150,6 +143,24 @@ async def _find_refusal(services: Services, room: Room, running: Round | None) -
     if is_ordinary and (await services.guesses.of(room.id).depth(room.id)).total:
         return Refusal(Reason.STILL_SCORING)
     return None
+
+
+async def _begin_or_continue(
+    services: Services, sql: Connection, rounds: _LockedRounds, code: DailyCode, now_ms: int
+) -> Message | tuple[Message, ...]:
+    """Make an undecided code of the day the room's open round; returns the chat's messages."""
+    daily = rounds.daily
+    board = BoardUpdate(is_new=True)
+    if daily is not None and daily.over_ms is None:
+        return board
+    reveal = await _end_running_round(services, sql, rounds.running, now_ms)
+    if daily is None:
+        round_id = RoundId(services.ids.mint(ROUND))
+        round_ = _build_round(code, round_id, rounds.room, rounds.next_number, now_ms)
+        await add_round(sql, round_)
+    else:
+        await update_round(sql, daily.id, number=rounds.next_number, over_ms=None)
+    return (board,) if reveal is None else (reveal, board)
 
 
 async def _end_running_round(

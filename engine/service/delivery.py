@@ -106,32 +106,49 @@ async def deliver(services: Services, messenger: Messenger, jobs: Sequence[Job])
     else:
         topic = [await add_contributions(services, message) for message in topic]
         result = await _send_or_give_up(messenger, room, open_round, topic)
+    await _settle(services, room, jobs, unsent, result)
     outcome = type(result).__name__.lower()
+    services.metrics.messages.labels(outcome).inc(_count_affected(result, topic, unsent))
+
+
+async def _settle(
+    services: Services,
+    room: Room,
+    jobs: Sequence[Job],
+    unsent: Sequence[OutgoingMessage],
+    result: DeliveryResult,
+) -> None:
     match result:
         case Sent(messages, board_message):
             await _delete_with_retries(services, messages, room, board_message)
             await _complete(services, jobs, unsent, messages)
         case Undeliverable(messages, reason):
-            _log.warning("undeliverable", chat=chat, count=len(messages), reason=reason)
+            _log.warning("undeliverable", chat=room.chat, count=len(messages), reason=reason)
             await _delete_with_retries(services, messages, room, room.board_message)
             await _complete(services, jobs, unsent, messages)
         case Postponed(delay_ms, reason):
-            messages = topic
             if reason:
-                _log.info("postponed", chat=chat, delay_ms=delay_ms, reason=reason)
-            await services.messages.of(chat).hold(chat, delay_ms)
+                _log.info("postponed", chat=room.chat, delay_ms=delay_ms, reason=reason)
+            await services.messages.of(room.chat).hold(room.chat, delay_ms)
             await services.messages.release(jobs)
         case ChatMoved(chat_ref):
-            messages = topic
             await move_chat(services, room.chat_ref, chat_ref)
             await services.messages.release(jobs)
         case ChatGone(reason):
-            messages = unsent
-            _log.warning("chat_gone", chat=chat, count=len(messages), reason=reason)
+            _log.warning("chat_gone", chat=room.chat, count=len(unsent), reason=reason)
             await close_chat(services, room.chat_ref)
         case _:
             assert_never(result)
-    services.metrics.messages.labels(outcome).inc(len(messages))
+
+
+def _count_affected(
+    result: DeliveryResult, topic: Sequence[OutgoingMessage], unsent: Sequence[OutgoingMessage]
+) -> int:
+    if isinstance(result, Sent | Undeliverable):
+        return len(result.messages)
+    if isinstance(result, ChatGone):
+        return len(unsent)
+    return len(topic)
 
 
 def _choose_messages(unsent: Sequence[OutgoingMessage], room: Room) -> Sequence[OutgoingMessage]:

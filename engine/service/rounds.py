@@ -1,6 +1,6 @@
 """Rounds open, and end: by a crack, by their clock, or by an admin."""
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 import structlog
@@ -62,43 +62,65 @@ async def open_round(
 
     In a running round, show its board instead. An unfinished code of the day is put aside.
     """
+    choices = _Choices(size, theme, minutes, request.account_ref)
 
     async def change(sql: Connection, room: Room, now_ms: int) -> Message | tuple[Message, Message]:
         refusal = find_pause(room)
         if refusal is not None:
             return refusal
-        last = await newest_round(sql, room.id)
         running = await lock_open_round(sql, room)
         if running is not None and running.day is None:
             return _answer_in_round(running, request, now_ms)
         if running is not None:
             await close_round(sql, running.id, now_ms, winner=None)
-        number = last.number + 1 if last else 1
-        round_size = size or await find_last_size(sql, room.id) or SIZES["easy"]
-        round_theme = theme or tuple(THEMES.values())[(number - 1) % len(THEMES)]
-        drawn = draw(round_theme, round_size, services.rng_for(number))
-        round_ = Round(
-            id=RoundId(services.ids.mint(ROUND)),
-            room=room.id,
-            number=number,
-            size=round_size,
-            theme=round_theme,
-            keyboard=drawn.keyboard,
-            secret=drawn.secret,
-            nonce=drawn.nonce,
-            commitment=drawn.commitment,
-            opened_ms=now_ms,
-            minutes=minutes,
-            deadline_ms=now_ms + minutes * 60_000,
-            opened_by=request.account_ref,
-        )
+        round_ = await _draw_round(services, sql, room, choices, now_ms)
         await add_round(sql, round_)
-        board = BoardUpdate(is_new=True)
-        if running is None or running.is_time_up(now_ms):
-            return board
-        return AdminAction("daily_put_aside"), board
+        return _announce_round(running, now_ms)
 
     return await run_room_command(services, request, change)
+
+
+@dataclass(frozen=True, slots=True)
+class _Choices:
+    """What the opener of a round chose. Without a size or a theme the default applies."""
+
+    size: Size | None
+    theme: Theme | None
+    minutes: int
+    opened_by: int | None
+
+
+async def _draw_round(
+    services: Services, sql: Connection, room: Room, choices: _Choices, now_ms: int
+) -> Round:
+    """Draw the next round of a locked room."""
+    last = await newest_round(sql, room.id)
+    number = last.number + 1 if last else 1
+    size = choices.size or await find_last_size(sql, room.id) or SIZES["easy"]
+    theme = choices.theme or tuple(THEMES.values())[(number - 1) % len(THEMES)]
+    drawn = draw(theme, size, services.rng_for(number))
+    return Round(
+        id=RoundId(services.ids.mint(ROUND)),
+        room=room.id,
+        number=number,
+        size=size,
+        theme=theme,
+        keyboard=drawn.keyboard,
+        secret=drawn.secret,
+        nonce=drawn.nonce,
+        commitment=drawn.commitment,
+        opened_ms=now_ms,
+        minutes=choices.minutes,
+        deadline_ms=now_ms + choices.minutes * 60_000,
+        opened_by=choices.opened_by,
+    )
+
+
+def _announce_round(closed_daily: Round | None, now_ms: int) -> Message | tuple[Message, Message]:
+    board = BoardUpdate(is_new=True)
+    if closed_daily is None or closed_daily.is_time_up(now_ms):
+        return board
+    return AdminAction("daily_put_aside"), board
 
 
 def _answer_in_round(round_: Round, request: Request, now_ms: int) -> Message:
