@@ -13,26 +13,32 @@ from pathlib import Path
 
 from benchmarks import (
     answers,
+    capacity,
     chats,
     cluster,
     console,
     digests,
     drain,
+    growth,
     presses,
     server,
+    start,
     wake,
     webhook,
 )
 
 MEASURES = {
     "answers": answers.measure,
+    "capacity": capacity.measure,
     "chats": chats.measure,
     "cluster": cluster.measure,
     "console": console.measure,
     "digests": digests.measure,
     "drain": drain.measure,
+    "growth": growth.measure,
     "presses": presses.measure,
     "server": server.measure,
+    "start": start.measure,
     "wake": wake.measure,
     "webhook": webhook.measure,
 }

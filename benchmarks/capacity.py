@@ -1,0 +1,208 @@
+"""What a guess, a round and an open page cost each process. docs/scaling.md builds on it.
+
+Groups of four play a round of the size ``normal``: first with ``codemojex up`` on SQLite, then with
+a bot and a worker on PostgreSQL. Servers sync their writes to disk, and the bot keeps Telegram's
+limits. A step lasts until its last message is sent.
+
+The figures are processor time and bytes. Other programs on the machine change them less than rates.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import asynccontextmanager
+from typing import Final
+
+import uvloop
+from redis.asyncio import Redis
+from sqlalchemy import Table, column, func, select, text
+
+from benchmarks.crowd import Action, Pages, Player, act_in_turn
+from benchmarks.figure import Figure
+from benchmarks.processes import (
+    DATABASES,
+    choose_webhook_settings,
+    find_pids,
+    open_installation,
+    read_cpu_s,
+    read_resident_bytes,
+)
+from bot.runtime import open_services
+from bot.settings import load_settings
+from bot.web.server import raise_file_limit
+from engine.service.services import Services
+from engine.store.rounds import find_rooms_and_rounds
+from engine.store.tables import guesses, outbox
+from tests.fake_telegram import FakeTelegram
+from tests.installation import Installation
+from tests.waiting import wait_until
+
+_PLAYERS: Final = 4
+"""Of a group."""
+_GUESSES: Final = 5
+"""Of a player, in each of the three ways."""
+_LONGEST_STEP_MS: Final = 300_000
+_POSTGRESQL_BYTES: Final = "SELECT pg_total_relation_size(CAST(:name AS text))"
+_SQLITE_BYTES: Final = """
+    SELECT sum(pgsize) AS size FROM dbstat JOIN sqlite_schema USING (name) WHERE tbl_name = :name
+"""
+
+
+def measure(*, is_quick: bool) -> Iterator[Figure]:
+    raise_file_limit()
+    for database in DATABASES:
+        with open_installation(database) as installation:
+            yield from uvloop.run(_play(installation, database, groups=25 if is_quick else 200))
+
+
+async def _play(installation: Installation, database: str, groups: int) -> list[Figure]:
+    settings = choose_webhook_settings()
+    names = ["up"] if database == "SQLite" else ["bot", "worker"]
+    urls = (installation.valkey.url, installation.database_url)
+    async with (
+        FakeTelegram(is_unlimited=True) as telegram,
+        open_services(load_settings(), *urls, is_migrating=True) as services,
+    ):
+        telegram.has_mini_app = True
+        await asyncio.to_thread(installation.configure, telegram.url, telegram.token, **settings)
+        for name in names:
+            await asyncio.to_thread(installation.start, name)
+        run = _Run(installation, services, telegram, database)
+        players = await run.open_rounds(groups)
+        await run.play_on_pages(players, Pages(settings["CODEMOJEX_LISTEN"]), names[0])
+        await run.play_in_chats(players)
+        await run.crack_codes(players[:groups])
+        await run.measure_sizes()
+        await asyncio.to_thread(installation.stop)
+    return run.figures
+
+
+class _Run:
+    """The steps of the benchmark. Each adds to ``figures``."""
+
+    def __init__(
+        self, installation: Installation, services: Services, telegram: FakeTelegram, title: str
+    ) -> None:
+        self.figures: list[Figure] = []
+        self._database = services.database
+        (self._messages,) = services.messages.queues
+        self._installation = installation
+        self._telegram = telegram
+        self._title = title
+        self._pids = find_pids(installation)
+        self._guesses = 0
+
+    async def open_rounds(self, count: int) -> list[Player]:
+        """Open a round in ``count`` new groups. Returns their players, the groups in turn."""
+        owner = self._telegram.user("Owner")
+        chats = [self._telegram.supergroup(f"Room {number}", owner) for number in range(count)]
+        async with self._measure_step("new round", count):
+            for chat in chats:
+                await chat.send(owner, "/newgame normal 60")
+        async with self._database.reading() as sql:
+            found = await find_rooms_and_rounds(sql, [(chat.id, 0) for chat in chats])
+        players = []
+        for number, chat in enumerate(chats * _PLAYERS):
+            round_ = found[chat.id, 0].round
+            assert round_ is not None
+            user = self._telegram.user(f"Player {number}")
+            await chat.send(user, "Hello")  # only members may open the page
+            players.append(Player(user, chat, round_))
+        await self._wait_until_idle()
+        return players
+
+    async def play_on_pages(self, players: Sequence[Player], pages: Pages, bot: str) -> None:
+        before = read_resident_bytes(self._pids[bot])
+        async with self._measure_step("opened page", len(players)):
+            await act_in_turn(players, pages.open)
+        await self._guess("page guess", players, pages.guess)
+        grown = read_resident_bytes(self._pids[bot]) - before
+        self._add(f"open page, memory of {bot}", grown / len(players), "bytes")
+        await pages.close()
+
+    async def play_in_chats(self, players: Sequence[Player]) -> None:
+        await self._guess("tapped guess", players, Player.tap_guess)
+        await self._guess("typed guess", players, Player.type_guess)
+
+    async def crack_codes(self, winners: Sequence[Player]) -> None:
+        self._guesses += len(winners)
+        async with self._measure_step("end of a round", len(winners)):
+            for winner in winners:
+                await winner.type_codes(winner.round.secret)
+
+    async def measure_sizes(self) -> None:
+        for name in self._installation.processes:
+            self._add(f"memory of {name}", read_resident_bytes(self._pids[name]) / 1e6, "MB")
+        groups = len(self._telegram.chats)
+        await self._measure_tables("guess", self._guesses, "guesses")
+        await self._measure_tables("round", groups, "rounds", "standings")
+        await self._measure_tables("room with its players", groups, "chats", "rooms", "players")
+        await self._measure_keys("guess", self._guesses, "emq:*:d:*")
+        await self._measure_keys("player who taps", groups * _PLAYERS, "{codemojex}:draft:*")
+        await self._measure_keys("room", groups, "*")
+
+    async def _measure_tables(self, what: str, count: int, *tables: str) -> None:
+        """Measure tables with their indexes."""
+        statement = _POSTGRESQL_BYTES if self._database.is_postgresql else _SQLITE_BYTES
+        query = text(statement).columns(column("size"))
+        size = 0
+        async with self._database.reading() as sql:
+            for table in tables:
+                size += (await sql.execute(query, {"name": table})).scalar_one()
+        self._add(f"{what}, in the database", size / count, "bytes")
+
+    async def _measure_keys(self, what: str, count: int, pattern: str) -> None:
+        """Measure keys and delete them, so that the next pattern doesn't count them again."""
+        size = 0
+        async with Redis.from_url(self._installation.valkey.url) as redis:
+            keys = await redis.keys(pattern)
+            for key in keys:
+                size += await redis.memory_usage(key) or 0
+            await redis.delete(*keys)
+        self._add(f"{what}, in Valkey", size / count, "bytes")
+
+    async def _guess(self, what: str, players: Sequence[Player], action: Action) -> None:
+        """Let all guess, and send the answers afterwards: a slow machine would send more."""
+        count = len(players) * _GUESSES
+        self._guesses += count
+        async with self._measure_step(what, count):
+            await self._messages.pause_queue()
+            for _ in range(_GUESSES):
+                await act_in_turn(players, action)
+            await self._wait_until_scored()
+            await self._messages.resume_queue()
+
+    @asynccontextmanager
+    async def _measure_step(self, what: str, count: int) -> AsyncIterator[None]:
+        before_s = {name: read_cpu_s(pid) for name, pid in self._pids.items()}
+        calls_before = self._count_calls()
+        yield
+        await self._wait_until_idle()
+        for name, pid in self._pids.items():
+            used_s = read_cpu_s(pid) - before_s[name]
+            self._add(f"{what}, CPU of {name}", used_s / count * 1e6, "us")
+        calls = self._count_calls() - calls_before
+        self._add(f"{what}, messages and edits", calls / count, "")
+
+    def _count_calls(self) -> int:
+        return sum(len(chat.sent) for chat in self._telegram.chats.values())
+
+    async def _wait_until_scored(self) -> None:
+        await self._telegram.updates.wait_until_acknowledged()
+        await self._wait_for_rows(guesses, self._guesses)
+
+    async def _wait_until_idle(self) -> None:
+        await self._wait_until_scored()
+        await self._wait_for_rows(outbox, 0)
+
+    async def _wait_for_rows(self, table: Table, count: int) -> None:
+        async def has_rows() -> bool:
+            async with self._database.reading() as sql:
+                found = await sql.execute(select(func.count()).select_from(table))
+                return bool(found.scalar_one() == count)
+
+        await wait_until(has_rows, f"{table.name} has {count} rows", _LONGEST_STEP_MS, poll_ms=500)
+
+    def _add(self, what: str, value: float, unit: str) -> None:
+        self.figures.append(Figure(f"{self._title}: {what}", value, unit))

@@ -1,0 +1,117 @@
+"""Players in many groups who type, tap, or guess on the page, as fast as the bot lets them."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import random
+import time
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass
+from typing import Final
+from uuid import uuid4
+
+from init_data_py import sign
+
+from engine.game.model import Round
+from tests.fake_telegram import Chat, User
+from tests.fake_telegram.http_messages import read_http
+from tests.fake_telegram.webhook import Connection
+from tests.telegram.guessing import live_boards
+
+_AT_ONCE: Final = 100
+"""Telegram has at most so many posts in flight."""
+
+
+@dataclass(frozen=True, slots=True)
+class Player:
+    user: User
+    chat: Chat
+    round: Round
+
+    def draw_wrong_codes(self) -> tuple[str, ...]:
+        while True:
+            codes = tuple(random.sample(self.round.keyboard, self.round.size.places))
+            if codes != self.round.secret:
+                return codes
+
+    async def type_codes(self, codes: tuple[str, ...]) -> None:
+        await self.chat.send(self.user, "".join(self.round.theme.emoji_of(codes)))
+
+    async def type_guess(self) -> None:
+        await self.type_codes(self.draw_wrong_codes())
+
+    async def tap_guess(self) -> None:
+        """Press the keys of a guess, and wait for each toast."""
+        keys = [self.round.keyboard.index(code) for code in self.draw_wrong_codes()]
+        digits = self.round.id[3:]
+        taps = [f"t{digits}:{key}" for key in keys]
+        board = live_boards(self.chat)[-1]
+        for data in (*taps, f"g{digits}"):
+            press = await self.chat.press(self.user, board, data=data)
+            await press.answer
+
+
+Action = Callable[[Player], Awaitable[None]]
+
+
+async def act_in_turn(players: Iterable[Player], action: Action) -> None:
+    """Let each player act once, a hundred at a time."""
+    waiting = iter(players)
+
+    async def act() -> None:
+        for player in waiting:
+            await action(player)
+
+    await asyncio.gather(*(act() for _ in range(_AT_ONCE)))
+
+
+class Pages:
+    """The open pages of players. Bare connections leave the cores to the bot."""
+
+    def __init__(self, address: str) -> None:
+        self._host, _, self._port = address.partition(":")
+        self._tokens: dict[int, str] = {}
+        self._streams: list[asyncio.StreamWriter] = []
+        self._readings: list[asyncio.Task[bytes]] = []
+
+    async def open(self, player: Player) -> None:
+        """Follow the link below the board, and go on reading the room's news."""
+        link = live_boards(player.chat)[-1].keyboard[-1][0]["url"]
+        start = link.partition("?startapp=")[2]
+        user = json.dumps({"id": player.user.id, "first_name": player.user.first_name})
+        launch = sign({"user": user}, player.chat.telegram.token, auth_date=int(time.time()))
+        reader, writer = await self._send(f"GET /page/stream?start={start}", f"tma {launch}")
+        await reader.readuntil(b"data:")
+        session = json.loads(await reader.readline())
+        await reader.readuntil(b"data:")
+        self._tokens[player.user.id] = session["token"]
+        self._streams.append(writer)
+        self._readings.append(asyncio.create_task(reader.read()))
+
+    async def guess(self, player: Player) -> None:
+        """Send a guess, and wait for its score."""
+        guess = {"id": str(uuid4()), "round": player.round.id, "guess": player.draw_wrong_codes()}
+        token = self._tokens[player.user.id]
+        reader, writer = await self._send("POST /page/guess", f"Bearer {token}", json.dumps(guess))
+        status_line, _, _ = await read_http(reader)
+        writer.close()
+        assert " 200 " in status_line, status_line
+
+    async def close(self) -> None:
+        for stream in self._streams:
+            stream.close()
+        await asyncio.gather(*self._readings)
+
+    async def _send(self, request: str, authorization: str, body: str = "") -> Connection:
+        reader, writer = await asyncio.open_connection(self._host, self._port)
+        lines = (
+            f"{request} HTTP/1.1",
+            f"host: {self._host}",
+            f"authorization: {authorization}",
+            f"content-length: {len(body)}",
+            "",
+            body,
+        )
+        writer.write("\r\n".join(lines).encode())
+        return reader, writer
