@@ -35,15 +35,10 @@ _SELECT_FIRST_GUESSES: Final = select(guesses.c.round, guesses.c.codes).where(
 )
 _IS_COUNTED: Final = (guesses.c.round == bindparam("round_id")) & guesses.c.is_counted
 _LIMIT: Final = bindparam("limit", type_=guesses.c.points.type)
-_LISTED: Final = (
-    guesses.c.player,
-    players.c.name,
-    guesses.c.codes,
-    guesses.c.points,
-    guesses.c.is_counted,
-)
-_SELECT_LISTED: Final = select(guesses.c.seq, *_LISTED).join(
-    players, guesses.c.player == players.c.id
+# For a join, PostgreSQL may read all players: 8 ms with 30,000 of them.
+_NAME: Final = select(players.c.name).where(players.c.id == guesses.c.player).label("name")
+_SELECT_LISTED: Final = select(
+    guesses.c.seq, guesses.c.player, _NAME, guesses.c.codes, guesses.c.points, guesses.c.is_counted
 )
 _SELECT_BY_SOURCE: Final = _SELECT_LISTED.where(guesses.c.source == bindparam("guess_source"))
 _SELECT_OLDEST: Final = _SELECT_LISTED.where(_IS_COUNTED).order_by(guesses.c.seq).limit(_LIMIT)
