@@ -66,7 +66,7 @@ chaos: $(TOOLS) ## Play ROUNDS rounds while processes and servers are killed
 soak: $(TOOLS) ## Compare the queue with a model over 100,000 random steps
 	$(BIN)/python -m tests.lanes.soak --steps 100000
 
-bench: $(TOOLS) ## Measure the speed of the queue
+bench: $(TOOLS) ## Measure speed and capacity
 	$(BIN)/python -m benchmarks $(BENCH)
 
 screens: $(TOOLS) ## Take the pictures in docs/screens (needs Chromium)

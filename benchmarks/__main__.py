@@ -46,7 +46,7 @@ MEASURES = {
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="two minutes in all, for a first look")
+    parser.add_argument("--quick", action="store_true", help="six minutes in all, for a first look")
     parser.add_argument("--only", choices=MEASURES, help="measure one thing alone")
     parser.add_argument("--json", type=Path, help="write the figures to this file")
     options = parser.parse_args()
