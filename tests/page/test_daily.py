@@ -131,7 +131,7 @@ async def test_telegram_sends_the_result_to_a_chat_and_offers_an_icon_once(
     await ana.page.get_by_role("button", name="Add icon").tap()
     share = ana.page.get_by_role("button", name="Share")
     await share.tap()
-    await ana.page.wait_for_function("window.asked.length === 2")
+    await ana.page.wait_for_function("() => window.asked.length === 2")
     await ana.page.evaluate("window.isOld = true")
     await share.tap()
     icon, message, link = await ana.page.evaluate("window.asked")

@@ -115,10 +115,10 @@ async def test_telegram_s_back_button_closes_the_tips_and_its_own_buttons_cover_
     await page.goto(address)
     await page.locator("#help").tap()
     await expect(page.locator("#tips")).to_be_visible()
-    await page.wait_for_function("window.Telegram.WebApp.BackButton.isVisible")
+    await page.wait_for_function("() => window.Telegram.WebApp.BackButton.isVisible")
     await page.evaluate("window.Telegram.WebApp.BackButton.press()")
     await expect(page.locator("#tips")).to_be_hidden()
-    await page.wait_for_function("!window.Telegram.WebApp.BackButton.isVisible")
+    await page.wait_for_function("() => !window.Telegram.WebApp.BackButton.isVisible")
     await page.evaluate("""() => {
         const { style } = document.documentElement;
         style.setProperty("--tg-safe-area-inset-top", "40px");
