@@ -19,6 +19,13 @@ from tests.waiting import wait_until
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 
 
+async def choose_wrong_keys(bot: Settings, chat: Chat) -> list[str]:
+    """Choose a guess that gets points and doesn't win, whatever the secret is."""
+    round_ = await read_round(bot, chat)
+    secret = round_.theme.emoji_of(round_.secret)
+    return list(reversed(secret))
+
+
 async def test_a_group_in_privacy_mode_plays_a_round_by_taps_alone(
     telegram: FakeTelegram, run_bot: RunBot, group: Chat, ana: User, ben: User
 ) -> None:
@@ -67,7 +74,7 @@ async def test_a_press_counts_once_however_often_it_comes(
 ) -> None:
     await start_round(bot, group, ana)
     board = live_boards(group)[-1]
-    first, *others = board.labels[:4]
+    first, *others = await choose_wrong_keys(bot, group)
     press = await group.press(ben, board, first)
     await press.answer
     await group.press_again(press)
@@ -172,7 +179,8 @@ async def test_a_score_that_comes_too_late_is_in_the_next_toast(
 ) -> None:
     await start_round(bot, group, ana)
     board = live_boards(group)[-1]
-    await tap(group, ana, *board.labels[:4])
+    keys = await choose_wrong_keys(bot, group)
+    await tap(group, ana, *keys)
     await group.press(ana, board, "Guess", is_expired=True)
     await wait_for_missed_score(group, ana)
     first = board.labels[0]
@@ -187,8 +195,8 @@ async def test_by_webhook_the_response_answers_a_tap_and_a_call_shows_a_missed_s
     async with run_bot(listen=address, public_url=f"http://{address}") as bot:
         await start_round(bot, group, ana)
         board = live_boards(group)[-1]
-        first = board.labels[0]
-        assert await tap(group, ana, *board.labels[1:4], first)
+        keys = await choose_wrong_keys(bot, group)
+        assert await tap(group, ana, *keys)
         assert telegram.calls["answerCallbackQuery by response", 200] == 4
         assert telegram.calls["answerCallbackQuery", 200] == 0
         await group.press(ana, board, "Guess", is_expired=True)
@@ -202,8 +210,7 @@ async def test_two_people_press_at_the_same_moment_in_every_size(
     bot: Settings, group: Chat, ana: User, ben: User, size: str
 ) -> None:
     await start_round(bot, group, ana, size)
-    places = (await read_round(bot, group)).size.places
-    keys = live_boards(group)[-1].labels[:places]
+    keys = await choose_wrong_keys(bot, group)
     await asyncio.gather(tap(group, ana, *keys), tap(group, ben, *keys))
     scores = await asyncio.gather(tap(group, ana, "Guess"), tap(group, ben, "Guess"))
     assert all("".join(keys) in score for score in scores)
