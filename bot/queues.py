@@ -47,7 +47,8 @@ async def adopt_partition_count(redis: SharedRedis, settings: Settings) -> None:
         raise ProgramError(
             f"CODEMOJEX_PARTITIONS is {settings.partitions}, but Redis is in use with {old_count} "
             f"({left} guesses are left); set it to {old_count}. To change it, stop the bots, let "
-            "the workers score all guesses, stop the workers, and wait a minute"
+            "the workers score all guesses, and stop the workers. A killed process counts as "
+            "running for a minute"
         )
     for lanes in old_guesses.queues:
         await lanes.reset_levers()  # they would be outdated if this queue is used again
