@@ -19,14 +19,14 @@ def build_guess_queues(redis: SharedRedis, settings: Settings, count: int) -> Pa
         lane_cap=settings.player_cap,
         replicas=settings.redis_replicas,
     )
-    return Partitions([build(redis.for_tag(name), name) for name in _list_names("cm", count)])
+    names = _name_partitions("cm", count)
+    return Partitions([build(redis.for_tag(name), name) for name in names])
 
 
 def build_message_queues(redis: SharedRedis, count: int) -> Partitions:
     build = partial(Lanes, job_kind=MESSAGE, max_attempts=None, ceiling=1)
-    return Partitions(
-        [build(redis.for_tag(name), name) for name in _list_names("cm.notify", count)]
-    )
+    names = _name_partitions("cm.notify", count)
+    return Partitions([build(redis.for_tag(name), name) for name in names])
 
 
 async def adopt_partition_count(redis: SharedRedis, settings: Settings) -> None:
@@ -58,7 +58,7 @@ async def adopt_partition_count(redis: SharedRedis, settings: Settings) -> None:
     await redis.set(PARTITION_COUNT, settings.partitions)
 
 
-def _list_names(queue: str, count: int) -> list[str]:
+def _name_partitions(queue: str, count: int) -> list[str]:
     if count == 1:
         return [queue]
     return [f"{queue}.{number}" for number in range(count)]

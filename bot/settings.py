@@ -138,7 +138,9 @@ class Settings(BaseSettings):
 
     @property
     def default_levers(self) -> Levers:
-        return Levers(1, self.room_ceiling, self.room_cap, self.player_cap)
+        return Levers(
+            weight=1, ceiling=self.room_ceiling, cap=self.room_cap, player_cap=self.player_cap
+        )
 
     @property
     def webhook_secret(self) -> str:

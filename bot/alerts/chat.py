@@ -1,7 +1,7 @@
-"""Writes to the operator's chat, without the outbox: that needs both servers to work.
+"""Writes to the operator's chat directly, since the outbox needs Redis and the database.
 
-Only one process writes, the reporter, which owns a lease in Redis. While Redis fails no process can
-take the lease over. So the reporter stays the reporter, and reports that failure from its memory.
+Only the reporter writes: the process that owns a lease in Redis. While Redis fails, no process can
+take the lease over. So the last reporter keeps its role, and reports that failure.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ _REPORTED: Final = "{codemojex}:alerts:reported"
 """A hash: 1 for each open alert, and in ``_NIGHT`` the day of the last line about backups."""
 _NIGHT: Final = "night"
 _NIGHT_MS: Final = 4 * 3_600_000
-"""The time of that line, after midnight UTC."""
+"""When the line about backups is sent, after midnight UTC."""
 _VALKEY_ENDED: Final = "valkey-ended"
 """A file in the data directory. It tells the next start that the alert about Redis is open."""
 
@@ -51,14 +51,14 @@ class OperatorChat:
         self._unsaved: dict[str, int] = {}
 
     async def run(self, stop: asyncio.Event) -> None:
-        await find_fault(self._sync())  # Redis may fail before the first check
+        await find_fault(self._sync_with_redis())  # Redis may fail before the first check
         await repeat(self.check_alerts, CHECK_S, stop)
         if self._is_reporter:
             await find_fault(self._lease.release())
 
     async def check_alerts(self) -> None:
         """Send at most one message. If Telegram doesn't take it, the next check tries again."""
-        redis_fault = await find_fault(self._sync())
+        redis_fault = await find_fault(self._sync_with_redis())
         if not self._is_reporter:
             self._holds_since_ms.clear()
             return
@@ -69,10 +69,10 @@ class OperatorChat:
         elif not redis_fault:
             await self._report_backup()
 
-    async def _sync(self) -> None:
-        """Share this process's knowledge, take or renew the lease, and read what was reported."""
+    async def _sync_with_redis(self) -> None:
+        """Save this process's events and reports, take or renew the lease, and load all reports."""
         await self._events.record()
-        await self._save()
+        await self._save_reports()
         marker = self._settings.data_dir / _VALKEY_ENDED
         if marker.exists():
             await self._redis.hset(_REPORTED, Alert.REDIS_DOWN.name, 1)
@@ -109,8 +109,10 @@ class OperatorChat:
                 paragraphs.append(f"🔴 {alert.problem}\n{alert.remedy}\n{runbook}")
             else:
                 paragraphs.append(f"✅ Over: {alert.problem}")
-        if await _send(self._settings, self._bot, "\n\n".join(paragraphs)):
-            await self._remember({alert.name: int(begins) for alert, begins in changes.items()})
+        text = "\n\n".join(paragraphs)
+        if await _send(self._settings, self._bot, text):
+            states = {alert.name: int(begins) for alert, begins in changes.items()}
+            await self._mark_reported(states)
 
     async def _report_backup(self) -> None:
         now_ms = self._health.services.clock.now_ms()
@@ -119,14 +121,14 @@ class OperatorChat:
             return
         line = await describe_last_backup(self._redis, now_ms)
         if await _send(self._settings, self._bot, line, is_silent=True):
-            await self._remember({_NIGHT: night})
+            await self._mark_reported({_NIGHT: night})
 
-    async def _remember(self, reported: dict[str, int]) -> None:
+    async def _mark_reported(self, reported: dict[str, int]) -> None:
         self._reported |= reported
         self._unsaved |= reported
-        await find_fault(self._save())
+        await find_fault(self._save_reports())
 
-    async def _save(self) -> None:
+    async def _save_reports(self) -> None:
         for name, value in self._unsaved.items():
             await self._redis.hset(_REPORTED, name, value)
         self._unsaved.clear()

@@ -108,16 +108,17 @@ Conditions = dict[Alert, bool]
 
 
 class EventRecorder:
-    """Writes to Redis what only this process knows, for the process that sends the alerts."""
+    """Writes this process's activity and failed updates to Redis, where the reporter reads them."""
 
     def __init__(self, health: Health) -> None:
         self._health = health
-        self._updates: Counter[str] = Counter()
+        self._recorded_updates: Counter[str] = Counter()
 
     async def record(self) -> None:
         health = self._health
         updates = self._count_updates()
-        events = list(updates - self._updates)
+        new_updates = updates - self._recorded_updates
+        events = list(new_updates.keys())
         for part, age_ms in health.measure_inactivity_ms().items():
             if age_ms is not None and age_ms < STALE_MS:
                 events.append(part)
@@ -127,7 +128,7 @@ class EventRecorder:
                 events.append("undelivered")
         for event in events:
             await health.services.redis.hset(_EVENTS, event, health.services.clock.now_ms())
-        self._updates = updates
+        self._recorded_updates = updates
 
     def _count_updates(self) -> Counter[str]:
         registry = self._health.services.metrics.registry
@@ -139,11 +140,11 @@ class EventRecorder:
 
 
 async def measure_conditions(health: Health) -> Conditions:
-    """Measure only the servers while a server fails: the other alerts would be its consequences."""
+    """Check the servers first. If a server fails, skip the other alerts: they would follow."""
     services = health.services
     refusals = await health.try_servers()
     redis_fault = await find_fault(services.redis.describe_primaries())
-    database_fault = await find_fault(_are_messages_late(services))
+    database_fault = await find_fault(_are_messages_late(services))  # any read would do
     conditions = {Alert.REDIS_DOWN: bool(redis_fault), Alert.DATABASE_DOWN: bool(database_fault)}
     if not redis_fault:
         conditions[Alert.REDIS_READ_ONLY] = "redis" in refusals

@@ -16,7 +16,9 @@ _LOOPBACKS: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]", "::": "[::1]"}  # 
 
 def console(
     *,
-    is_reader: Annotated[bool, typer.Option("--read-only", help="Allow only to look.")] = False,
+    is_reader: Annotated[
+        bool, typer.Option("--read-only", help="The link allows no changes.")
+    ] = False,
     name: Annotated[
         str, typer.Option(help="Who gets the link, for the history. By default your login name.")
     ] = "",
@@ -25,9 +27,12 @@ def console(
     settings = load_settings()
     if len(name) > 64 or not name.isprintable():
         raise ProgramError("--name can't be used; write up to 64 printable characters", 2)
-    grant = Grant(name or find_login_name(), is_reader, int(time.time()) + VALID_S)
-    # Browsers send the part after # to no server, so it gets into no log and no referrer.
-    typer.echo(f"{_find_address(settings)}/console/enter#{grant.to_token(settings.page_key)}")
+    expires_s = int(time.time()) + VALID_S
+    grant = Grant(name or find_login_name(), is_reader, expires_s)
+    address = _find_address(settings)
+    token = grant.to_token(settings.page_key)
+    # Browsers never send the part after #, so the token stays out of logs and referrers.
+    typer.echo(f"{address}/console/enter#{token}")
     right = "look at all rooms" if is_reader else f"change all rooms as {grant.name}"
     until = format_time(grant.expires_s * 1_000)
     typer.echo(f"Anyone with this link can {right}, until {until}.", err=True)

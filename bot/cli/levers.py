@@ -45,28 +45,36 @@ def set_levers(
     """
     options = {"ceiling": ceiling, "weight": weight, "cap": cap, "player_cap": player_cap}
     levers = {name: parse_lever(text) for name, text in options.items() if text is not None}
-    is_plan = operators.PLAN_NAME.fullmatch(target) is not None
-    if is_plan and plan is not None:
+    if not operators.PLAN_NAME.fullmatch(target):
+        result = run_on_servers(lambda services: _change_room(services, target, levers, plan))
+    elif plan is None:
+        result = run_on_servers(lambda services: _change_plan(services, target, levers))
+    else:
         raise ProgramError(f"{target} is a plan, and only a room can be on a plan", 2)
-
-    async def change(services: Services) -> dict[str, Any]:
-        if is_plan:
-            if levers:
-                await operators.set_plan(services, find_operator(), target, levers)
-            return await _describe_plan(services, target)
-        room = parse_room(target)
-        changes: dict[str, int | str | None] = {**levers}
-        if plan is not None:
-            changes["plan"] = None if plan == "none" else plan
-        if changes:
-            await operators.set_room_levers(services, find_operator(), room, changes)
-        return await _describe_room(services, room)
-
-    result = run_on_servers(change)
     lines = [result["name"]]
     for name, lever in result["levers"].items():
         lines.append(f"{name:<12}{lever.value:>7}   {lever.source}")
     print_result(result, lines, as_json=as_json)
+
+
+async def _change_plan(
+    services: Services, name: str, levers: dict[str, int | None]
+) -> dict[str, Any]:
+    if levers:
+        await operators.set_plan(services, find_operator(), name, levers)
+    return await _describe_plan(services, name)
+
+
+async def _change_room(
+    services: Services, room: str, levers: dict[str, int | None], plan: str | None
+) -> dict[str, Any]:
+    room_id = parse_room(room)
+    changes: dict[str, int | str | None] = {**levers}
+    if plan is not None:
+        changes["plan"] = None if plan == "none" else plan
+    if changes:
+        await operators.set_room_levers(services, find_operator(), room_id, changes)
+    return await _describe_room(services, room_id)
 
 
 async def _describe_plan(services: Services, name: str) -> dict[str, Any]:
@@ -108,11 +116,11 @@ def _set_pause(room: str | None, *, is_all: bool, is_paused: bool) -> None:
         raise ProgramError("name one room, or give --all", 2)
 
     async def change(services: Services) -> None:
+        operator = find_operator()
         if room is None:
-            await operators.set_global_pause(services, find_operator(), is_paused=is_paused)
+            await operators.set_global_pause(services, operator, is_paused=is_paused)
         else:
-            await operators.set_room_pause(
-                services, find_operator(), parse_room(room), is_paused=is_paused
-            )
+            room_id = parse_room(room)
+            await operators.set_room_pause(services, operator, room_id, is_paused=is_paused)
 
     run_on_servers(change)

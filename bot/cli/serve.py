@@ -156,23 +156,32 @@ async def serve_telegram(
         if not await initialize_bot(telegram, stop):
             return
         await configure_account(telegram, settings)
-        parts = _Parts()
-        limits = CallLimits(services.redis, settings.calls_per_second)
-        if is_worker:
-            page_key = settings.page_key if settings.public_url else None
-            messenger = TelegramMessenger(telegram, services, limits, page_key)
-            parts.workers = WorkerPool(services, messenger)
-            parts.notices = NoticeRemover(telegram, services)
-        if is_bot:
-            await publish_commands(telegram)
-            processor = UpdateProcessor(services, telegram, limits)
-            _add_receivers(parts, settings, services, telegram, processor)
-        await _add_alerts(parts, settings, services, telegram)
+        parts = await _set_up_parts(
+            settings, services, telegram, is_bot=is_bot, is_worker=is_worker
+        )
         if settings.listen:
             app = _build_web_app(parts, settings, services, stop)
             await stack.enter_async_context(serve(settings.listen, app))
         typer.echo(f"@{telegram.username} is ready. Ctrl-C stops it.")
         await parts.run(stop)
+
+
+async def _set_up_parts(
+    settings: Settings, services: Services, telegram: Bot, *, is_bot: bool, is_worker: bool
+) -> _Parts:
+    parts = _Parts()
+    limits = CallLimits(services.redis, settings.calls_per_second)
+    if is_worker:
+        page_key = settings.page_key if settings.public_url else None
+        messenger = TelegramMessenger(telegram, services, limits, page_key)
+        parts.workers = WorkerPool(services, messenger)
+        parts.notices = NoticeRemover(telegram, services)
+    if is_bot:
+        await publish_commands(telegram)
+        processor = UpdateProcessor(services, telegram, limits)
+        _add_receivers(parts, settings, services, telegram, processor)
+    await _add_alerts(parts, settings, services, telegram)
+    return parts
 
 
 async def _add_alerts(parts: _Parts, settings: Settings, services: Services, telegram: Bot) -> None:

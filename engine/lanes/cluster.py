@@ -24,14 +24,15 @@ _ANSWER_S: Final = 3
 class ClusterRedis(SharedRedis):
     """A client for the keys with one hash tag. It opens and closes the clients for other tags.
 
-    ``seed`` is a client of any node, which lends its options. ``nodes`` are asked for the slot.
+    Connections copy the options of ``seed``, a client of any node, and ask ``nodes`` for the slot.
     """
 
     def __init__(self, seed: SharedRedis, nodes: list[Address], tag: str = COMMON_TAG) -> None:
         has_tls = seed.connection_pool.connection_class is SSLConnection
-        kind = _TlsSlotConnection if has_tls else _SlotConnection
+        connection_class = _TlsSlotConnection if has_tls else _SlotConnection
         options = seed.connection_pool.connection_kwargs | {"socket_timeout": _ANSWER_S}
-        super().__init__(connection_pool=ConnectionPool(kind, nodes=nodes, tag=tag, **options))
+        pool = ConnectionPool(connection_class, nodes=nodes, tag=tag, **options)
+        super().__init__(connection_pool=pool)
         self._seed = seed
         self._nodes = nodes
 
@@ -50,7 +51,8 @@ async def list_nodes(seed: SharedRedis) -> list[Address]:
     options = seed.connection_pool.connection_kwargs
     # The seed's name may still lead to the cluster when all other addresses have changed.
     nodes = {(options.get("host", "localhost"), options.get("port", 6379))}
-    for _first_slot, _last_slot, *owners in await seed.execute_command("CLUSTER", "SLOTS"):
+    slot_ranges = await seed.execute_command("CLUSTER", "SLOTS")
+    for _first_slot, _last_slot, *owners in slot_ranges:
         nodes.update((host.decode(), port) for host, port, *_ in owners)
     return list(nodes)
 

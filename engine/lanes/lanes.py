@@ -273,7 +273,7 @@ class Lanes:
         await self._run("resume_queue")
 
     async def reset_levers(self) -> None:
-        """Delete the ceilings, weights, caps and pauses of all groups. No job may wait."""
+        """Delete the ceilings, weights, caps and pauses of all groups. The queue must be empty."""
         keys = [self._base + lever for lever in ("glimit", "gweight", "gcap", "paused")]
         await self._server.run(("DEL", *keys))
 
@@ -327,8 +327,7 @@ class Lanes:
     async def redrive(self, job_ids: Iterable[str] | None = None) -> int:
         """Let dead jobs wait again, all or ``job_ids``, with no failures; returns how many."""
         if job_ids is None:
-            entries = await self._read_entries(State.DEAD)
-            job_ids = [find_job_id(entry, State.DEAD) for entry in entries]
+            job_ids = await self._list_dead_ids()
         redriven = 0
         for portion in _split(job_ids):
             redriven += await self._run("redrive", *portion)
@@ -336,8 +335,7 @@ class Lanes:
 
     async def delete_dead(self, job_ids: Iterable[str]) -> int:
         """Delete the given jobs if they are dead; returns how many were."""
-        entries = await self._read_entries(State.DEAD)
-        dead = {find_job_id(entry, State.DEAD) for entry in entries}
+        dead = set(await self._list_dead_ids())
         deleted = 0
         for portion in _split(dead.intersection(job_ids)):
             deleted += await self._run("drain", "", *portion)
@@ -357,6 +355,10 @@ class Lanes:
         second for 100,000 jobs.
         """
         return [found.decode() for found in await self._run("audit", int(repair))]
+
+    async def _list_dead_ids(self) -> list[str]:
+        entries = await self._read_entries(State.DEAD)
+        return [find_job_id(entry, State.DEAD) for entry in entries]
 
     async def _delete(self, group: str, lane: str | None, *states: State) -> int:
         deleted = 0

@@ -34,7 +34,8 @@ class Partitions:
         return self.queues[crc32(group.encode()) % len(self.queues)]
 
     async def enqueue_many(self, submissions: Iterable[Submission]) -> None:
-        await asyncio.gather(*(lanes.enqueue_many(own) for lanes, own in self._split(submissions)))
+        calls = [lanes.enqueue_many(batch) for lanes, batch in self._split_by_queue(submissions)]
+        await asyncio.gather(*calls)
 
     async def claim(
         self, count: int, lease_ms: int, *, one_group: bool = False, completed: Iterable[Job] = ()
@@ -50,16 +51,17 @@ class Partitions:
             if not any(weights):
                 break
             if one_group:
-                (lanes,) = self._deal(1, weights)
+                (lanes,) = self._deal_shares(1, weights)
                 jobs = await lanes.claim(count, lease_ms, one_group=True)
             else:
-                jobs = await _claim_shares(self._deal(count, weights), lease_ms)
+                shares = self._deal_shares(count, weights)
+                jobs = await _claim_shares(shares, lease_ms)
         return jobs
 
     async def wait(self, timeout_ms: int) -> None:
         """Return once any queue may have jobs.
 
-        The other waits go on until the next call, since cancelling one costs its connection.
+        The other waits go on until the next call, since a cancelled wait loses its connection.
         """
         for lanes in self.queues:
             if lanes not in self._waits:
@@ -69,29 +71,38 @@ class Partitions:
         await asyncio.gather(*map(self._waits.pop, woken))  # raises their errors
 
     async def aclose(self) -> None:
-        """Cancel the waits that go on."""
+        """Cancel the tasks that `wait` left running."""
         for wait in self._waits.values():
             wait.cancel()
         await asyncio.gather(*self._waits.values(), return_exceptions=True)
 
     async def complete(self, jobs: Iterable[Job]) -> None:
-        await asyncio.gather(*(lanes.complete(own) for lanes, own in self._split(jobs)))
+        calls = [lanes.complete(batch) for lanes, batch in self._split_by_queue(jobs)]
+        await asyncio.gather(*calls)
 
     async def retry(self, job: Job, error: str) -> Settlement:
         return await self.of(job.group).retry(job, error)
 
     async def release(self, jobs: Iterable[Job]) -> None:
-        await asyncio.gather(*(lanes.release(own) for lanes, own in self._split(jobs)))
+        calls = [lanes.release(batch) for lanes, batch in self._split_by_queue(jobs)]
+        await asyncio.gather(*calls)
 
     async def extend(self, jobs: Sequence[Job], lease_ms: int) -> list[Job]:
-        renewals = [lanes.extend(own, lease_ms) for lanes, own in self._split(jobs)]
-        return list(chain.from_iterable(await asyncio.gather(*renewals)))
+        calls = [lanes.extend(batch, lease_ms) for lanes, batch in self._split_by_queue(jobs)]
+        batches = await asyncio.gather(*calls)
+        return list(chain.from_iterable(batches))
 
     async def redrive(self, job_ids: Collection[str]) -> int:
-        return sum([await lanes.redrive(job_ids) for lanes in self.queues])
+        redriven = 0
+        for lanes in self.queues:
+            redriven += await lanes.redrive(job_ids)
+        return redriven
 
     async def delete_dead(self, job_ids: Collection[str]) -> int:
-        return sum([await lanes.delete_dead(job_ids) for lanes in self.queues])
+        deleted = 0
+        for lanes in self.queues:
+            deleted += await lanes.delete_dead(job_ids)
+        return deleted
 
     async def audit(self, *, repair: bool = False) -> list[str]:
         differences = []
@@ -103,8 +114,8 @@ class Partitions:
         parts = []
         rows: dict[str, GroupStats] = {}
         for lanes in self.queues:
-            own = [group for group in groups if self.of(group) is lanes]
-            part = await lanes.stats(top, own)
+            groups_of_queue = [group for group in groups if self.of(group) is lanes]
+            part = await lanes.stats(top, groups_of_queue)
             parts.append(part)
             rows |= {row.id: row for row in part.deepest}
         deepest = heapq.nlargest(top, rows, key=lambda group: rows[group].waiting)
@@ -122,7 +133,7 @@ class Partitions:
             deepest=tuple(rows[group] for group in shown),
         )
 
-    def _deal(self, count: int, weights: Sequence[int]) -> Counter[Lanes]:
+    def _deal_shares(self, count: int, weights: Sequence[int]) -> Counter[Lanes]:
         """Divide ``count`` among the queues. Later calls even out the fractions.
 
         Each queue has an arc of a circle, as long as its weight. It gets the steps that end there.
@@ -135,7 +146,7 @@ class Partitions:
             shares[self.queues[arc]] += 1
         return shares
 
-    def _split(self, items: Iterable[_Item]) -> Iterable[tuple[Lanes, list[_Item]]]:
+    def _split_by_queue(self, items: Iterable[_Item]) -> Iterable[tuple[Lanes, list[_Item]]]:
         by_queue = defaultdict(list)
         for item in items:
             by_queue[self.of(item.group)].append(item)
@@ -143,7 +154,7 @@ class Partitions:
 
 
 async def _claim_shares(shares: Counter[Lanes], lease_ms: int) -> list[Job]:
-    """Claim from all queues at once. An error is raised only if it strands no leased job."""
+    """Claim from all queues at once. An error is raised only if no queue returned a job."""
     claims = [lanes.claim(count, lease_ms) for lanes, count in shares.items()]
     jobs: list[Job] = []
     error = None

@@ -65,14 +65,14 @@ class SharedRedis(Redis):
         super().__init__(**options)
         self.server = Server(self)
         self.clients: dict[str, SharedRedis] = {COMMON_TAG: self}
-        """The clients that `for_tag` has returned, by a hash tag that each of them serves."""
+        """The open clients by hash tag. A single server needs only this client."""
 
     def for_tag(self, tag: str) -> "SharedRedis":  # noqa: ARG002 - only a cluster needs it
         """Return the client for keys with this hash tag. A single server has all keys."""
         return self
 
     async def describe_primaries(self) -> dict[str, dict[str, Any]]:
-        """Return the INFO of each server that has some of our keys, by the id of its run."""
+        """Return the INFO of each server that has some of our keys, by its ``run_id``."""
         servers = await asyncio.gather(*(client.info() for client in self.clients.values()))
         return {str(server["run_id"]): server for server in servers}
 
@@ -112,7 +112,7 @@ class Server:
         return replies
 
     async def run_replicated(self, replicas: int, *commands: Command) -> list[Any]:
-        """Run commands, and raise `ReplicationError` unless so many replicas have their effect."""
+        """Run commands. Raises `ReplicationError` if fewer than ``replicas`` confirm them."""
         if not replicas:
             return await self.run(*commands)
         *replies, copies = await self.run(*commands, ("WAIT", replicas, _REPLICAS_MS))

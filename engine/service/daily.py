@@ -120,7 +120,7 @@ class _LockedRounds:
 async def _lock_rounds(sql: Connection, room: Room, day: int) -> _LockedRounds:
     last = await newest_round(sql, room.id)
     if last is None:
-        return _LockedRounds(room, None, None, next_number=1)
+        return _LockedRounds(room, running=None, daily=None, next_number=1)
     daily_id = await find_round_of_day(sql, room.id, day)
     round_ids = {last.id}
     if daily_id is not None:
@@ -139,8 +139,10 @@ async def _find_refusal(services: Services, room: Room, running: Round | None) -
     refusal = find_pause(room)
     if refusal is not None:
         return refusal
-    is_ordinary = running is not None and running.day is None
-    if is_ordinary and (await services.guesses.of(room.id).depth(room.id)).total:
+    if running is None or running.day is not None:
+        return None
+    depth = await services.guesses.of(room.id).depth(room.id)
+    if depth.total:
         return Refusal(Reason.STILL_SCORING)
     return None
 

@@ -106,12 +106,13 @@ async def deliver(services: Services, messenger: Messenger, jobs: Sequence[Job])
     else:
         topic = [await add_contributions(services, message) for message in topic]
         result = await _send_or_give_up(messenger, room, open_round, topic)
-    await _settle(services, room, jobs, unsent, result)
+    await _apply_result(services, room, jobs, unsent, result)
     outcome = type(result).__name__.lower()
-    services.metrics.messages.labels(outcome).inc(_count_affected(result, topic, unsent))
+    count = _count_affected_messages(result, topic, unsent)
+    services.metrics.messages.labels(outcome).inc(count)
 
 
-async def _settle(
+async def _apply_result(
     services: Services,
     room: Room,
     jobs: Sequence[Job],
@@ -141,7 +142,7 @@ async def _settle(
             assert_never(result)
 
 
-def _count_affected(
+def _count_affected_messages(
     result: DeliveryResult, topic: Sequence[OutgoingMessage], unsent: Sequence[OutgoingMessage]
 ) -> int:
     if isinstance(result, Sent | Undeliverable):

@@ -208,10 +208,10 @@ class GuessIntake:
         """Whether this request was admitted before. It may have been scored since."""
         room = context.room
         source = context.request.source
-        if room is not None and await self._services.guesses.of(room.id).knows(
-            room.id, name_repetition(source)
-        ):
-            return True
+        if room is not None:
+            lanes = self._services.guesses.of(room.id)
+            if await lanes.knows(room.id, name_repetition(source)):
+                return True
         async with self._services.database.reading() as sql:
             return await find_guess(sql, source) is not None
 

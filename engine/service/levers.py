@@ -55,20 +55,20 @@ def find_levers_in_force(sources: dict[str, Levers]) -> dict[str, LeverInForce]:
 
 
 async def sync_levers(services: Services, *room_ids: RoomId) -> None:
-    """Give the queue the levers and the pauses that the rows of rooms have.
+    """Copy the levers and pauses of rooms from the database into the queue.
 
     Another process may bring an older row into force at the same time. So the rows are read again
     afterwards, until they are the rows that were applied last.
 
     A room may be gone: that of a supergroup, once the bot learns which group became it.
     """
-    rooms = await _read_rooms(services, room_ids)
-    while rooms:
-        changes = [_apply_levers(services.guesses.of(room.id), room) for room in rooms]
+    unsynced = await _read_rooms(services, room_ids)
+    while unsynced:
+        changes = [_apply_levers(services.guesses.of(room.id), room) for room in unsynced]
         await asyncio.gather(*changes)
-        applied = rooms
-        rooms = await _read_rooms(services, [room.id for room in applied])
-        rooms -= applied
+        applied = unsynced
+        current = await _read_rooms(services, [room.id for room in applied])
+        unsynced = current - applied
 
 
 def split_for_sync(room_ids: Sequence[RoomId]) -> Iterator[Sequence[RoomId]]:

@@ -24,7 +24,7 @@ _CLOCK_S: Final = 1
 _SWEEP_S: Final = 5
 _PAGE: Final = 1_000
 LEVERS_SYNCED: Final = "{codemojex}:synced"
-"""The ids of the servers' runs that have all levers. After a restart some may be lost."""
+"""The ``run_id`` of each primary at the last sync. A restart changes it, and may lose levers."""
 
 
 class Maintenance:

@@ -38,7 +38,7 @@ class UnknownPlanError(LookupError):
 async def set_room_levers(
     services: Services, operator: Operator, room_id: RoomId, changes: Values
 ) -> None:
-    """Change levers or the ``plan`` of a room. A lever that becomes None is that of the plan."""
+    """Change levers or the ``plan`` of a room. None returns a lever to the plan's value."""
 
     async def change(sql: Connection, room: Room, _now_ms: int) -> None:
         plan = changes.get("plan")
@@ -55,17 +55,17 @@ async def set_room_levers(
 
 async def set_plan(
     services: Services, operator: Operator, name: str, changes: Mapping[str, int | None]
-) -> list[RoomId]:
-    """Create or change a plan, and apply it to its rooms; returns the rooms."""
+) -> None:
+    """Create or change a plan, and apply it to its rooms."""
     async with services.database.transaction() as sql:
-        old_levers = (await get_plans(sql)).get(name, Levers())
+        plans = await get_plans(sql)
+        old_levers = plans.get(name, Levers())
         await save_plan(sql, name, replace(old_levers, **changes))
         before = {lever: getattr(old_levers, lever) for lever in changes}
         await _record(services, sql, operator, Action(Verb.SET, f"plan {name}", before, changes))
         rooms = await find_room_ids_on_plan(sql, name)
     for batch in split_for_sync(rooms):
         await sync_levers(services, *batch)
-    return rooms
 
 
 async def set_room_pause(
@@ -124,7 +124,7 @@ async def redrive(
     services: Services, operator: Operator, room_ids: Collection[RoomId] | None = None
 ) -> int:
     """Try the dead guesses of some or all rooms again; returns how many."""
-    job_ids = await _record_dead(services, operator, Verb.REDRIVE, room_ids)
+    job_ids = await _record_action_on_dead(services, operator, Verb.REDRIVE, room_ids)
     return await services.guesses.redrive(job_ids)
 
 
@@ -132,11 +132,11 @@ async def delete_dead(
     services: Services, operator: Operator, room_ids: Collection[RoomId] | None = None
 ) -> int:
     """Delete the dead guesses of some or all rooms; returns how many."""
-    job_ids = await _record_dead(services, operator, Verb.DELETE_DEAD, room_ids)
+    job_ids = await _record_action_on_dead(services, operator, Verb.DELETE_DEAD, room_ids)
     return await services.guesses.delete_dead(job_ids)
 
 
-async def _record_dead(
+async def _record_action_on_dead(
     services: Services, operator: Operator, verb: Verb, room_ids: Collection[RoomId] | None
 ) -> list[str]:
     """Record an action for each room that has dead guesses; returns the ids of these guesses."""

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from engine.lanes import Stats
 from engine.service.scored import list_most_scored_rooms, read_scored_counts
 from engine.service.services import Services, count_processes
-from engine.service.status import RoomStatus, list_busiest_rooms
+from engine.service.status import RoomStatus, read_room_statuses
 from engine.store.search import RoomFilter, count_rooms, filter_rooms, search_rooms
 
 
@@ -29,7 +29,7 @@ async def read_overview(services: Services, room_filter: RoomFilter, limit: int)
         _count_matches(services, room_filter), _read_candidates(services, room_filter, limit)
     )
     scored = await read_scored_counts(services, guesses)
-    statuses = await list_busiest_rooms(services, guesses, scored)
+    statuses = await read_room_statuses(services, guesses, scored)
     async with services.database.reading() as sql:
         matching = await filter_rooms(sql, room_filter, [room.id for room in statuses])
     rooms = [room for room in statuses if room.id in matching]

@@ -3,9 +3,7 @@
 from dataclasses import dataclass, replace
 from typing import Final
 
-from engine.game.messages import (
-    EndReason,
-)
+from engine.game.messages import EndReason
 from engine.game.model import Round, RoundState
 from engine.game.rules import FULL_PLACE, STEP
 from engine.ids import PlayerId, RoomId, RoundId

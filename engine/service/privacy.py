@@ -66,7 +66,7 @@ async def accept_deletion(
 
 async def _delete_keys(services: Services, account: Account) -> None:
     """Delete the player's drafts and missed scores, and the notes about the private chat."""
-    # This comes first: in a cluster it notices that the keys have moved, and SCAN does not.
+    # Before SCAN: in a cluster, only a command with a key notices that the slot has moved.
     await forget_chosen_language(services, account.account_ref)
     number = str(account.account_ref).encode()
     keys: Any = services.redis.scan_iter("{codemojex}:*", count=1_000)

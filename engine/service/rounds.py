@@ -97,7 +97,8 @@ async def _draw_round(
     last = await newest_round(sql, room.id)
     number = last.number + 1 if last else 1
     size = choices.size or await find_last_size(sql, room.id) or SIZES["easy"]
-    theme = choices.theme or tuple(THEMES.values())[(number - 1) % len(THEMES)]
+    themes = list(THEMES.values())
+    theme = choices.theme or themes[(number - 1) % len(themes)]
     drawn = draw(theme, size, services.rng_for(number))
     return Round(
         id=RoundId(services.ids.mint(ROUND)),
@@ -200,7 +201,8 @@ async def _end_early(
         await close_round(sql, round_.id, now_ms, winner=None)
         return AdminAction("daily_put_aside")
     await update_round(sql, round_.id, deadline_ms=now_ms, is_ended_early=True)
-    if (await services.guesses.of(room.id).depth(room.id)).total:
+    depth = await services.guesses.of(room.id).depth(room.id)
+    if depth.total:
         return AdminAction("round_ending", request.name)
     return await end_round(services, sql, round_, "ended")
 

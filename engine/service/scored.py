@@ -1,7 +1,7 @@
 """Counts the guesses that all workers scored in the last minute.
 
-Every few seconds a worker writes a piece: a sorted set of its rooms by their guesses. Readers ask
-only for the rooms that they show, since a piece can have many thousand.
+Every few seconds a worker writes a piece: a sorted set with its count for each room. Readers ask
+only for the rooms that they show, since a piece can have thousands of rooms.
 """
 
 import asyncio
@@ -49,7 +49,7 @@ async def record_scored_counts(services: Services) -> None:
 async def read_scored_counts(services: Services, stats: Stats) -> ScoredCounts:
     """Count the guesses of the rooms that ``stats`` describes."""
     members = [group.id for group in stats.deepest] + [_ALL]
-    keys = await _list_pieces(services)
+    keys = await _list_piece_keys(services)
     pieces = await asyncio.gather(*(services.redis.zmscore(key, members) for key in keys))
     counts: Counter[str] = Counter()
     for piece in pieces:
@@ -60,7 +60,7 @@ async def read_scored_counts(services: Services, stats: Stats) -> ScoredCounts:
 
 
 async def list_most_scored_rooms(services: Services, limit: int) -> list[RoomId]:
-    keys = await _list_pieces(services)
+    keys = await _list_piece_keys(services)
     readings = [services.redis.zrevrange(key, 0, limit, withscores=True) for key in keys]
     pieces: Any = await asyncio.gather(*readings)
     counts: Counter[str] = Counter()
@@ -71,7 +71,7 @@ async def list_most_scored_rooms(services: Services, limit: int) -> list[RoomId]
     return [RoomId(member) for member, _ in counts.most_common(limit)]
 
 
-async def _list_pieces(services: Services) -> list[bytes]:
+async def _list_piece_keys(services: Services) -> list[bytes]:
     since_ms = services.clock.now_ms() - _WINDOW_MS
     keys: Any = await services.redis.zrangebyscore(_PIECES, since_ms, "+inf")
     return list(keys)

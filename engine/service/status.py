@@ -15,7 +15,7 @@ from engine.service.services import Services
 from engine.store.rooms import get_player_names, get_rooms
 
 _MAX_COUNTED: Final = 100_000
-"""Redis answers no other client while it reads the jobs of a room."""
+"""Limits the count by player: Redis answers no other client while it reads a room's jobs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class RoomStatus:
     paused_by_operator: bool
 
 
-async def list_busiest_rooms(
+async def read_room_statuses(
     services: Services, stats: Stats, scored: ScoredCounts
 ) -> list[RoomStatus]:
     shares = compute_shares(stats, scored)
@@ -124,7 +124,8 @@ async def list_waiting_players(services: Services, room_id: RoomId) -> list[Wait
         names = await get_player_names(sql, busiest)
     players = []
     for player, waiting in busiest.items():
-        players.append(WaitingPlayer(player, names.get(player, player), waiting))
+        name = names.get(player, player)
+        players.append(WaitingPlayer(player, name, waiting))
     return players
 
 

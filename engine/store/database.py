@@ -97,10 +97,9 @@ class Database:
         """Return a text like ``PostgreSQL 18.6``."""
         if not self.is_postgresql:
             return f"SQLite {sqlite3.sqlite_version}"
+        query = select(func.current_setting("server_version").label("version"))
         async with self.reading() as sql:
-            found = await sql.execute(
-                select(func.current_setting("server_version").label("version"))
-            )
+            found = await sql.execute(query)
         return f"PostgreSQL {found.scalar_one()}"
 
     def autocommit(self) -> AbstractAsyncContextManager[Connection]:

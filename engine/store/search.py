@@ -22,7 +22,7 @@ _CONDITIONS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class RoomFilter:
-    """``search`` is a part of a chat's title, in capitals or not, or the id of a room."""
+    """``search`` is a part of a chat's title, in upper or lower case, or the id of a room."""
 
     search: str = ""
     kind: RoomKind = "all"

@@ -29,16 +29,19 @@ class Grant:
         return time.time() >= self.expires_s
 
     def to_token(self, key: bytes) -> str:
-        payload = base64.urlsafe_b64encode(json.dumps(astuple(self)).encode()).decode()
-        return f"{payload}.{sign(key, 'console', payload)}"
+        fields = json.dumps(astuple(self))
+        payload = base64.urlsafe_b64encode(fields.encode()).decode()
+        signature = sign(key, "console", payload)
+        return f"{payload}.{signature}"
 
     @classmethod
     def from_token(cls, key: bytes, token: str) -> Self:
-        """Read a token, or refuse it with 401. Players' tokens are signed as another kind."""
+        """Read a token, or refuse it with 401. A player's token is refused, too."""
         payload, _, signature = token.partition(".")
         if not is_signed(key, "console", payload, signature):
             raise HTTPException(401, "This page needs a valid link.")
-        grant = cls(*json.loads(base64.urlsafe_b64decode(payload)))
+        fields = base64.urlsafe_b64decode(payload)
+        grant = cls(*json.loads(fields))
         if grant.is_expired:
             raise HTTPException(401, "Your link has expired.")
         return grant
@@ -61,9 +64,12 @@ def read_grant(key: bytes, request: Request) -> Grant:
 
 
 def open_session(key: bytes, request: Request, *, is_https: bool) -> Response:
-    """Put the token of a link into a cookie. Browsers let no other site send the header."""
+    """Copy a link's token from the Authorization header into a cookie.
+
+    Browsers let no other site send that header.
+    """
     token = request.headers.get("authorization", "").removeprefix("Bearer ")
-    Grant.from_token(key, token)
+    Grant.from_token(key, token)  # refuses a wrong token
     response = Response(status_code=204)
     # Without a path the cookie belongs to the page's folder, also below the path of a proxy.
     response.set_cookie(

@@ -23,7 +23,7 @@ MAX_ROOMS: Final = 1_000
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A room with its waiting or dead guesses. A deleted room has no title."""
+    """A room with the number of its waiting or dead guesses. A deleted room has no title."""
 
     id: RoomId
     title: str | None
@@ -32,8 +32,7 @@ class Target:
 
 async def find_targets(services: Services, query: ActionQuery) -> list[Target]:
     if query.verb in {Verb.REDRIVE, Verb.DELETE_DEAD}:
-        dead = await read_dead_by_room(services)
-        counts = {room: len(jobs) for room, jobs in dead.items() if query.room in {None, room}}
+        counts = await _count_dead_by_room(services, query)
     else:
         counts = await _count_waiting_by_room(services, query)
     if not counts:
@@ -46,6 +45,15 @@ async def find_targets(services: Services, query: ActionQuery) -> list[Target]:
         rooms = await get_rooms(sql, counts)
     titles = {room.id: room.title for room in rooms.values()}
     return [Target(room, titles.get(room), count) for room, count in counts.items()]
+
+
+async def _count_dead_by_room(services: Services, query: ActionQuery) -> dict[RoomId, int]:
+    dead = await read_dead_by_room(services)
+    counts = {}
+    for room, jobs in dead.items():
+        if query.room is None or query.room == room:
+            counts[room] = len(jobs)
+    return counts
 
 
 async def _count_waiting_by_room(services: Services, query: ActionQuery) -> dict[RoomId, int]:

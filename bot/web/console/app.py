@@ -68,8 +68,8 @@ class Console:
             Route("/room-stream", partial(self._stream, "room_live.html", views.read_room)),
             Route("/dead", partial(self._show, "dead.html", views.read_dead)),
             Route("/history", partial(self._show, "history.html", views.read_history)),
-            Route("/confirm", self._confirm),
-            Route("/run", self._run, methods=["POST"]),
+            Route("/confirm", self._show_confirmation),
+            Route("/run", self._run_confirmed_action, methods=["POST"]),
             Mount("/static", StaticFiles(packages=[("bot.web.console", "static")])),
         ]
         self._router = Router(routes, redirect_slashes=False)
@@ -84,7 +84,8 @@ class Console:
         except Exception as error:  # noqa: BLE001 - ``_explain`` logs bugs
             problem = _explain(error)
             page = self._render("problem.html", problem=problem)
-            await HTMLResponse(page, problem.status_code)(scope, receive, send)
+            response = HTMLResponse(page, problem.status_code)
+            await response(scope, receive, send)
 
     def _render(self, template: str, /, **context: object) -> str:
         return self._templates.get_template(template).render(context)
@@ -121,17 +122,17 @@ class Console:
                 html = self._render(template, grant=grant, trends=trends, **context)
             spent_s = time.monotonic() - begun_s
             yield f"data:{json.dumps(html)}\n\n"
-            # Operators look when the servers are busy. A slow page must not add much to that.
+            # Refresh a slow page less often: operators watch it when the servers are busy.
             pause_s = min(max(_REFRESH_S, 10 * spent_s), _LONGEST_PAUSE_S)
 
-    async def _confirm(self, request: Request) -> Response:
+    async def _show_confirmation(self, request: Request) -> Response:
         grant = read_grant(self._key, request)
         grant.refuse_reader()
         context = await self._views.read_confirmation(request.query_params)
         context["form_token"] = grant.to_form_token(self._key)
         return HTMLResponse(self._render("confirm.html", grant=grant, **context))
 
-    async def _run(self, request: Request) -> Response:
+    async def _run_confirmed_action(self, request: Request) -> Response:
         grant = read_grant(self._key, request)
         fields = QueryParams(await request.body())
         grant.check_form_token(self._key, fields.get("form_token", ""))

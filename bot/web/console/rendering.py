@@ -9,17 +9,17 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 
 from bot.texts.operators import format_age, format_time, format_title, format_values
 
-_POINTS: Final = 60
+_MAX_POINTS: Final = 60
 
 
 class Trends:
     """The latest values of the figures on an open page."""
 
     def __init__(self) -> None:
-        self._values: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=_POINTS))
+        self._values: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=_MAX_POINTS))
 
     def extend_line(self, figure: str, value: int) -> str:
-        """Add a value, and return the points of the figure's line in a square of 100."""
+        """Add a value, and return the SVG points of the figure's line, from 0,0 to 100,100."""
         values = self._values[figure]
         if not values:
             values.append(value)  # a line needs two points
@@ -55,7 +55,7 @@ def load_templates() -> Environment:
 
 
 def hash_style(templates: Environment) -> str:
-    """Name the style for the security policy. It is part of each page, which saves a request."""
+    """Hash the style for the Content-Security-Policy. It is inline, which saves a request."""
     style = templates.get_template("style.css").render()
     digest = hashlib.sha256(style.encode()).digest()
     return f"sha256-{base64.b64encode(digest).decode()}"

@@ -21,13 +21,13 @@ from engine.store.rooms import get_player_names, get_rooms
 
 Context = dict[str, object]
 
-_ROOMS: Final = 25
-_ENTRIES: Final = 50
+_LISTED_ROOMS: Final = 25
+_ENTRIES_PER_PAGE: Final = 50
 
 
 @dataclass(frozen=True, slots=True)
 class _DeadRow:
-    """The dead guesses of a room. Age and error are those of the newest."""
+    """The dead guesses of a room. Age and error belong to the newest guess."""
 
     id: RoomId
     title: str | None
@@ -43,26 +43,29 @@ class Views:
 
     async def read_rooms(self, parameters: QueryParams) -> Context:
         query = parse(RoomsQuery, parameters)
-        overview = await read_overview(self.services, query.room_filter, _ROOMS)
+        overview = await read_overview(self.services, query.room_filter, _LISTED_ROOMS)
         return {"query": query, "overview": overview, "max_rooms": MAX_ROOMS}
 
     async def read_room(self, parameters: QueryParams) -> Context:
         services = self.services
-        room = await status.get_room(services, parse(RoomQuery, parameters).room)
+        query = parse(RoomQuery, parameters)
+        room = await status.get_room(services, query.room)
         # The expected share depends on the weights of the other busy rooms.
-        stats = await services.guesses.stats(_ROOMS, [room.id])
+        stats = await services.guesses.stats(_LISTED_ROOMS, [room.id])
         scored = await read_scored_counts(services, stats)
-        statuses = await status.list_busiest_rooms(services, stats, scored)
+        statuses = await status.read_room_statuses(services, stats, scored)
         async with services.database.reading() as sql:
-            entries = await list_history(sql, 10, room.id)
+            entries = await list_history(sql, limit=10, target=room.id)
+        players = await status.list_waiting_players(services, room.id)
+        dead = await services.guesses.of(room.id).browse(State.DEAD, room.id, count=1)
         return {
             "room": next(each for each in statuses if each.id == room.id),
             "is_all_paused": stats.is_paused,
             "scored": scored.by_room[room.id],
             "plan": room.plan,
             "levers": find_room_levers(room, self.default_levers),
-            "players": await status.list_waiting_players(services, room.id),
-            "has_dead": bool(await services.guesses.of(room.id).browse(State.DEAD, room.id, 1)),
+            "players": players,
+            "has_dead": bool(dead),
             "entries": entries,
         }
 
@@ -83,8 +86,12 @@ class Views:
     async def read_history(self, parameters: QueryParams) -> Context:
         query = parse(HistoryQuery, parameters)
         async with self.services.database.reading() as sql:
-            entries = await list_history(sql, _ENTRIES + 1, query.room, query.older_than)
-        return {"query": query, "entries": entries[:_ENTRIES], "has_older": len(entries) > _ENTRIES}
+            entries = await list_history(sql, _ENTRIES_PER_PAGE + 1, query.room, query.older_than)
+        return {
+            "query": query,
+            "entries": entries[:_ENTRIES_PER_PAGE],
+            "has_older": len(entries) > _ENTRIES_PER_PAGE,
+        }
 
     async def read_confirmation(self, parameters: QueryParams) -> Context:
         query = parse(ActionQuery, parameters)

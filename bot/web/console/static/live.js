@@ -44,9 +44,9 @@ async function recover() {
 
 // Changes only the nodes that differ, so focus, selected text and a begun click survive.
 // A link with another address is replaced: a begun click must not reach another room.
-function updateChildren(parent, model) {
+function updateChildren(parent, newParent) {
   const oldNodes = [...parent.childNodes];
-  for (const node of [...model.childNodes]) {
+  for (const node of [...newParent.childNodes]) {
     const oldNode = oldNodes.shift();
     if (!oldNode) {
       parent.append(node);
