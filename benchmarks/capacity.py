@@ -38,10 +38,9 @@ from tests.fake_telegram import FakeTelegram
 from tests.installation import Installation
 from tests.waiting import wait_until
 
-_PLAYERS: Final = 4
-"""Of a group."""
-_GUESSES: Final = 5
-"""Of a player, in each of the three ways."""
+_PLAYERS_PER_GROUP: Final = 4
+_GUESSES_PER_STEP: Final = 5
+"""A player makes so many guesses on the page, by tapping, and by typing."""
 _LONGEST_STEP_MS: Final = 300_000
 _POSTGRESQL_BYTES: Final = "SELECT pg_total_relation_size(CAST(:name AS text))"
 _SQLITE_BYTES: Final = """
@@ -103,7 +102,7 @@ class _Run:
         async with self._database.reading() as sql:
             found = await find_rooms_and_rounds(sql, [(chat.id, 0) for chat in chats])
         players = []
-        for number, chat in enumerate(chats * _PLAYERS):
+        for number, chat in enumerate(chats * _PLAYERS_PER_GROUP):
             round_ = found[chat.id, 0].round
             assert round_ is not None
             user = self._telegram.user(f"Player {number}")
@@ -116,14 +115,14 @@ class _Run:
         before = read_resident_bytes(self._pids[bot])
         async with self._measure_step("opened page", len(players)):
             await act_in_turn(players, pages.open)
-        await self._guess("page guess", players, pages.guess)
+        await self._measure_guesses("page guess", players, pages.guess)
         grown = read_resident_bytes(self._pids[bot]) - before
-        self._add(f"open page, memory of {bot}", grown / len(players), "bytes")
+        self._add_figure(f"open page, memory of {bot}", grown / len(players), "bytes")
         await pages.close()
 
     async def play_in_chats(self, players: Sequence[Player]) -> None:
-        await self._guess("tapped guess", players, Player.tap_guess)
-        await self._guess("typed guess", players, Player.type_guess)
+        await self._measure_guesses("tapped guess", players, Player.tap_guess)
+        await self._measure_guesses("typed guess", players, Player.type_guess)
 
     async def crack_codes(self, winners: Sequence[Player]) -> None:
         self._guesses += len(winners)
@@ -133,13 +132,15 @@ class _Run:
 
     async def measure_sizes(self) -> None:
         for name in self._installation.processes:
-            self._add(f"memory of {name}", read_resident_bytes(self._pids[name]) / 1e6, "MB")
+            self._add_figure(f"memory of {name}", read_resident_bytes(self._pids[name]) / 1e6, "MB")
         groups = len(self._telegram.chats)
         await self._measure_tables("guess", self._guesses, "guesses")
         await self._measure_tables("round", groups, "rounds", "standings")
         await self._measure_tables("room with its players", groups, "chats", "rooms", "players")
         await self._measure_keys("guess", self._guesses, "emq:*:d:*")
-        await self._measure_keys("player who taps", groups * _PLAYERS, "{codemojex}:draft:*")
+        await self._measure_keys(
+            "player who taps", groups * _PLAYERS_PER_GROUP, "{codemojex}:draft:*"
+        )
         await self._measure_keys("room", groups, "*")
 
     async def _measure_tables(self, what: str, count: int, *tables: str) -> None:
@@ -150,7 +151,7 @@ class _Run:
         async with self._database.reading() as sql:
             for table in tables:
                 size += (await sql.execute(query, {"name": table})).scalar_one()
-        self._add(f"{what}, in the database", size / count, "bytes")
+        self._add_figure(f"{what}, in the database", size / count, "bytes")
 
     async def _measure_keys(self, what: str, count: int, pattern: str) -> None:
         """Measure keys and delete them, so that the next pattern doesn't count them again."""
@@ -160,15 +161,15 @@ class _Run:
             for key in keys:
                 size += await redis.memory_usage(key) or 0
             await redis.delete(*keys)
-        self._add(f"{what}, in Valkey", size / count, "bytes")
+        self._add_figure(f"{what}, in Valkey", size / count, "bytes")
 
-    async def _guess(self, what: str, players: Sequence[Player], action: Action) -> None:
-        """Let all guess, and send the answers afterwards: a slow machine would send more."""
-        count = len(players) * _GUESSES
+    async def _measure_guesses(self, what: str, players: Sequence[Player], action: Action) -> None:
+        """Let all players guess. Answers are held back, or a slow machine would send more."""
+        count = len(players) * _GUESSES_PER_STEP
         self._guesses += count
         async with self._measure_step(what, count):
             await self._messages.pause_queue()
-            for _ in range(_GUESSES):
+            for _ in range(_GUESSES_PER_STEP):
                 await act_in_turn(players, action)
             await self._wait_until_scored()
             await self._messages.resume_queue()
@@ -181,9 +182,9 @@ class _Run:
         await self._wait_until_idle()
         for name, pid in self._pids.items():
             used_s = read_cpu_s(pid) - before_s[name]
-            self._add(f"{what}, CPU of {name}", used_s / count * 1e6, "us")
+            self._add_figure(f"{what}, CPU of {name}", used_s / count * 1e6, "us")
         calls = self._count_calls() - calls_before
-        self._add(f"{what}, messages and edits", calls / count, "")
+        self._add_figure(f"{what}, messages and edits", calls / count, "")
 
     def _count_calls(self) -> int:
         return sum(len(chat.sent) for chat in self._telegram.chats.values())
@@ -204,5 +205,5 @@ class _Run:
 
         await wait_until(has_rows, f"{table.name} has {count} rows", _LONGEST_STEP_MS, poll_ms=500)
 
-    def _add(self, what: str, value: float, unit: str) -> None:
+    def _add_figure(self, what: str, value: float, unit: str) -> None:
         self.figures.append(Figure(f"{self._title}: {what}", value, unit))

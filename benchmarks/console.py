@@ -6,10 +6,8 @@ A bot serves the page from PostgreSQL and Valkey. No worker runs, so the guesses
 from __future__ import annotations
 
 import asyncio
-import tempfile
 import time
 from collections.abc import Iterator
-from pathlib import Path
 from statistics import median
 from typing import Final
 
@@ -19,6 +17,7 @@ from pydantic import SecretStr
 from sqlalchemy import text
 
 from benchmarks.figure import Figure
+from benchmarks.processes import open_installation
 from bot.runtime import open_services
 from bot.settings import Settings
 from bot.web.console.access import VALID_S, Grant
@@ -56,10 +55,7 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
     if find_chromium() is None:
         print("console  skipped: install Chromium to measure the operators' page")
         return
-    with (
-        tempfile.TemporaryDirectory(prefix="codemojex-bench-") as home,
-        Installation(Path(home), is_durable=False) as installation,
-    ):
+    with open_installation(is_durable=False) as installation:
         yield from uvloop.run(_measure(installation, runs=5 if is_quick else 21))
 
 
@@ -72,16 +68,18 @@ async def _measure(installation: Installation, runs: int) -> list[Figure]:
         page = await browser.new_page()
         await page.goto(f"{_ADDRESS}enter#{grant.to_token(settings.page_key)}")
         await page.wait_for_url(_ADDRESS)
-        figures = await _open(page, "no rooms", "", runs)
+        figures = await _time_opening(page, "no rooms", "", runs)
         redis_url = installation.valkey.url
         async with open_services(settings, redis_url, installation.database_url) as services:
             async with services.database.transaction() as sql:
                 for statement in _FILL:
                     await sql.execute(text(statement))
-            figures += await _open(page, "10,000 idle rooms", "", runs)
+            figures += await _time_opening(page, "10,000 idle rooms", "", runs)
             await _make_all_busy(services)
-        figures += await _open(page, "10,000 busy rooms", "", runs)
-        figures += await _open(page, "a search in 10,000 busy rooms", "?search=chat+77", runs)
+        figures += await _time_opening(page, "10,000 busy rooms", "", runs)
+        figures += await _time_opening(
+            page, "a search in 10,000 busy rooms", "?search=chat+77", runs
+        )
         await asyncio.to_thread(installation.stop)
     return figures
 
@@ -96,7 +94,7 @@ async def _make_all_busy(services: Services) -> None:
         await record_scored_counts(services)
 
 
-async def _open(page: Page, what: str, query: str, runs: int) -> list[Figure]:
+async def _time_opening(page: Page, what: str, query: str, runs: int) -> list[Figure]:
     answers_ms = []
     paints_ms = []
     for _ in range(runs):

@@ -63,7 +63,8 @@ async def _play(installation: Installation, runs: int, size: int) -> dict[str, l
         for _ in range(runs):
             updates = load.guess(size)
             results["parse_us"].append(_parse_us(updates[:2_000]))
-            began_s, cpu_s = time.perf_counter(), read_cpu_s(bot)
+            began_s = time.perf_counter()
+            cpu_s = read_cpu_s(bot)
             await load.post(updates)
             results["posted"].append(size / (time.perf_counter() - began_s))
             results["cpu_us"].append((read_cpu_s(bot) - cpu_s) / size * 1e6)

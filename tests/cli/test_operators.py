@@ -162,9 +162,8 @@ async def test_drain_deletes_what_one_player_has_waiting(
 ) -> None:
     room, id_ = await start(services, -1, 3)
     await room.post(await room.wrong(), BEN)
-    _, ben = dict.fromkeys(
-        job.lane for job in await services.guesses.of(id_).browse(State.WAITING, id_)
-    )
+    jobs = await services.guesses.of(id_).browse(State.WAITING, id_)
+    _, ben = dict.fromkeys(job.lane for job in jobs)
     asked = await codemojex("drain", id_, "--player", ben)
     assert (asked.code, f"1  {ben} Ben" in asked.out) == (1, True), "nobody said yes"
     assert (await codemojex("drain", id_, "--player", ben, "--yes")).out == "1 guesses deleted.\n"

@@ -1,4 +1,4 @@
-"""Lets chats play on a cluster while something happens to it, and measures how long they wait."""
+"""Lets chats play on a cluster while a slot moves or a primary fails, and measures their waits."""
 
 from __future__ import annotations
 

@@ -246,10 +246,8 @@ class Flood:
         """Look all the time how many guesses of the flooded room are in flight."""
         room_id = (await self._round(room.chat)).room
         while True:
-            self.most_in_flight = max(
-                self.most_in_flight,
-                (await self._services.guesses.of(room_id).depth(room_id)).in_flight,
-            )
+            depth = await self._services.guesses.of(room_id).depth(room_id)
+            self.most_in_flight = max(self.most_in_flight, depth.in_flight)
             await asyncio.sleep(0.01)
 
 

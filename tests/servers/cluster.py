@@ -58,8 +58,10 @@ class Cluster:
     def find_primary(self, tag: str) -> int:
         """Return the node that has the keys with this hash tag."""
         slot = key_slot(tag.encode())
-        for first, last, (_, port, *_), *_ in self.execute(min(self._nodes), "CLUSTER", "SLOTS"):
+        slot_ranges = self.execute(min(self._nodes), "CLUSTER", "SLOTS")
+        for first, last, primary, *_replicas in slot_ranges:
             if first <= slot <= last:
+                _host, port, *_ = primary
                 return int(port)
         raise LookupError(f"no node has the slot of {tag}")
 

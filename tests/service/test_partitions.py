@@ -85,4 +85,4 @@ async def test_no_message_stays_in_the_old_queue_of_its_chat(start: Start) -> No
 async def test_a_single_server_has_connections_for_the_most_partitions(start: Start) -> None:
     async with start(64) as services:
         queues = [*services.guesses.queues, *services.messages.queues]
-        await asyncio.gather(*(lanes.wait(100) for lanes in queues))
+        await asyncio.gather(*(lanes.wait(100) for lanes in queues))  # a full pool would raise

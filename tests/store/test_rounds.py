@@ -69,7 +69,7 @@ async def test_a_flooded_round_has_its_board_and_its_reveal_within_milliseconds(
 
 
 async def _time_own_best(sql: Connection, round_: Round, player: PlayerId) -> float:
-    """Return the seconds of the quickest of some readings of a player's best guesses."""
+    """Read a player's best guesses ten times, and return the shortest time in seconds."""
     seconds = []
     for _ in range(10):
         started_s = time.perf_counter()

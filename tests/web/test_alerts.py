@@ -25,7 +25,7 @@ from bot.web.webhook import Webhook
 from engine.service.services import Services
 from tests.fake_telegram import Chat, FakeTelegram, Fault
 from tests.servers.proxy import Proxy
-from tests.service.room import Room, claim
+from tests.service.room import Room, bury_all
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
 
@@ -46,7 +46,7 @@ class Installation:
     chat: Chat
 
     async def check_after(self, minutes: int = 0) -> list[str]:
-        """Let time pass and each process check. Returns the new messages."""
+        """Let time pass, and check the alerts in each process. Returns the new messages."""
         known = len(self.chat.sent)
         for process in self.processes:
             process.health.services.clock._offset_ms += minutes * 60_000
@@ -78,10 +78,8 @@ async def installation(
         settings = load_settings().model_copy(update=account | {"operator_chat": chat.id})
         bot = await stack.enter_async_context(open_bot(settings))
         database = database.set(host="127.0.0.1", port=to_database.port, query={})
-        urls = (
-            f"redis://127.0.0.1:{to_redis.port}",
-            database.render_as_string(hide_password=False),
-        )
+        database_url = database.render_as_string(hide_password=False)
+        urls = (f"redis://127.0.0.1:{to_redis.port}", database_url)
         processes = []
         for parts in (["polling"], ["scoring", "delivery"]):
             services = await stack.enter_async_context(open_services(settings, *urls))
@@ -198,7 +196,5 @@ async def test_old_and_dead_guesses_are_found_and_a_pause_is_no_alert(
     await lanes.pause_queue()
     assert await find_alerts(health) == late
     await lanes.resume_queue()
-    for _ in range(5):
-        (job,) = await claim(services, 1)
-        await lanes.retry(job, "a bug", delay_ms=0)
+    await bury_all(services, "a bug")
     assert await find_alerts(health) == late | {Alert.DEAD_JOBS}

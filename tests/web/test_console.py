@@ -123,7 +123,7 @@ async def test_a_reader_sees_no_buttons_and_may_only_get(
     token = make_token(is_reader=True)
     for path in ("", "room", "dead"):
         await enter(client, make_token())
-        assert "button" in await read(client, path, room=room_id)
+        assert "confirm?" in await read(client, path, room=room_id)
         await enter(client, token)
         page = await read(client, path, room=room_id)
         assert "Chess" in page
@@ -153,14 +153,14 @@ async def test_an_action_reaches_exactly_the_rooms_that_were_confirmed(
     _, first = await open_room(services, -1, "Spam 100%")
     _, second = await open_room(services, -2, "more SPAM 100%")
     await open_room(services, -3, "Spam 1000", guesses=1)
-    assert "confirm?verb=pause&amp;search=spam+100%25&" in await read(
-        client, "", search="spam 100%"
-    )
+    page = await read(client, "", search="spam 100%")
+    assert "confirm?verb=pause&amp;search=spam+100%25&" in page
     form = await ask(client, "pause", search="spam 100%")
     assert form["question"] == "Pause 2 rooms?"
     await open_room(services, -4, "Spam 100%, after the question")
     assert await submit(client, form) == 200
-    assert set(re.findall(r"ROM\w{11}", await read(client, "", kind="paused"))) == {first, second}
+    page = await read(client, "", kind="paused")
+    assert set(re.findall(r"ROM\w{11}", page)) == {first, second}
     await submit(client, await ask(client, "resume", kind="paused"))
     assert "No room matches." in await read(client, "", kind="paused")
     assert [action.target for action in await list_page_actions(services)] == [second, first] * 2
