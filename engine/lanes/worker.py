@@ -58,8 +58,8 @@ class _Batch:
         self.jobs = self.jobs[len(settled) :]
 
 
-class _Completions:
-    """Jobs that are done, until the queue knows. They are sent with the next claim."""
+class _UnsentJobs:
+    """Jobs whose completion or release has not reached the queue. The next claim sends them."""
 
     def __init__(self) -> None:
         self.jobs: list[Job] = []
@@ -102,7 +102,8 @@ class Worker:
         self._stop = asyncio.Event()
         self._claiming = asyncio.Lock()
         self._parked: asyncio.Task[None] | None = None
-        self._completions = _Completions()
+        self._completions = _UnsentJobs()
+        self._releases = _UnsentJobs()
         self._running: set[_Batch] = set()
         self._failures = 0
         self.last_claim_ms: int | None = None
@@ -149,6 +150,7 @@ class Worker:
         """Complete finished jobs and claim the next. Without jobs, wait until there may be some."""
         options = self._options
         try:
+            await self._send_releases()
             with self._completions.sending() as done:
                 jobs = await self._lanes.claim(
                     options.batch, options.lease_ms, one_group=options.one_group, completed=done
@@ -234,10 +236,14 @@ class Worker:
         )
 
     async def _release(self, jobs: list[Job]) -> None:
-        # Jobs whose release fails run again when their leases expire.
+        self._releases.jobs += jobs
         with suppress(RedisError, TimeoutError):
             async with asyncio.timeout(_FAREWELL_S):
-                await self._lanes.release(jobs)
+                await self._send_releases()
+
+    async def _send_releases(self) -> None:
+        with self._releases.sending() as jobs:
+            await self._lanes.release(jobs)
 
     async def _back_off(self, error: Exception) -> None:
         """Wait after an outage, exponentially longer with jitter."""

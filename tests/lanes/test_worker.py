@@ -16,6 +16,8 @@ import pytest
 from redis.asyncio import Redis
 from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
+from redis.exceptions import RedisError
+from structlog.testing import capture_logs
 
 from engine.lanes import Job, Lanes, State, Submission, Worker, WorkerOptions
 from tests.lanes.naming import job, room
@@ -158,6 +160,31 @@ async def test_what_is_done_as_the_server_goes_away_is_completed_when_it_is_back
             await proxy.listen()
             await wait_until(lambda: _is_idle(lanes), "the job is completed")
     assert runs == 1
+
+
+async def test_a_job_whose_release_fails_runs_again_before_its_lease_expires(
+    lanes: Lanes, redis_url: str
+) -> None:
+    attempts: list[int] = []
+    async with (
+        Proxy(Path(redis_url.removeprefix("unix://"))) as proxy,
+        Redis(port=proxy.port, retry=Retry(NoBackoff(), 0)) as client,
+    ):
+
+        async def handle(jobs: list[Job]) -> None:
+            attempts.append(jobs[0].attempts)
+            if len(attempts) == 1:
+                proxy.refuse()
+                raise RedisError("the server is away")
+
+        await _enqueue(lanes, 1)
+        options = WorkerOptions(batch=1, concurrency=1, lease_ms=60_000)
+        with capture_logs() as logs:
+            async with working(Lanes(client, "cm", job_kind="JOB"), handle, options):
+                await wait_until(lambda: logs, "the worker backs off")
+                await proxy.listen()
+                await wait_until(lambda: _is_idle(lanes), "the job is done")
+    assert attempts == [1, 1]
 
 
 async def test_jobs_that_are_done_when_their_connection_breaks_do_not_run_again(
