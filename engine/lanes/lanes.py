@@ -272,6 +272,16 @@ class Lanes:
         """End the pause of the whole queue; paused groups stay paused."""
         await self._run("resume_queue")
 
+    async def find_groups_with_levers(self) -> set[str]:
+        """Return the groups that have a ceiling, a weight, a cap or a pause."""
+        found = await self._server.run(
+            ("ZRANGE", f"{self._base}glimit", 0, -1),
+            ("ZRANGE", f"{self._base}gweight", 0, -1),
+            ("HKEYS", f"{self._base}gcap"),
+            ("SMEMBERS", f"{self._base}paused"),
+        )
+        return {group.decode() for group in set().union(*found)}
+
     async def reset_levers(self) -> None:
         """Delete the ceilings, weights, caps and pauses of all groups. The queue must be empty."""
         keys = [self._base + lever for lever in ("glimit", "gweight", "gcap", "paused")]

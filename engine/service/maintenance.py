@@ -4,6 +4,7 @@ import asyncio
 from typing import Final
 
 from engine.game.days import DAY_MS
+from engine.ids import RoomId
 from engine.service.daily import close_past_dailies, prepare_codes
 from engine.service.digests import STEP_MS, write_due_digests
 from engine.service.languages import restore_chosen_languages
@@ -68,8 +69,12 @@ class Maintenance:
             await self.enqueue_unsent_messages()
         await sync_global_pause(services)
         async with services.database.reading() as sql:
-            room_ids = await find_rooms_to_sync(sql)
-        for batch in split_for_sync(room_ids):
+            room_ids = set(await find_rooms_to_sync(sql))
+        # Redis may also have missed the end of a pause or a lever.
+        for lanes in services.guesses.queues:
+            groups = await lanes.find_groups_with_levers()
+            room_ids.update(map(RoomId, groups))
+        for batch in split_for_sync(sorted(room_ids)):
             if self._stop.is_set():
                 return
             await sync_levers(services, *batch)

@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 import pytest
 from redis.asyncio import Redis
+from sqlalchemy import update
 
 from engine.game.model import Levers
 from engine.service.maintenance import LEVERS_SYNCED, Maintenance
@@ -14,6 +15,7 @@ from engine.service.operators import set_plan
 from engine.service.services import Services, repeat
 from engine.store.plans import save_plan
 from engine.store.rooms import find_rooms_to_sync
+from engine.store.tables import rooms
 from tests.service.plans import add_rooms_on_plan
 from tests.service.room import OLGA, Room
 from tests.waiting import wait_until
@@ -88,6 +90,25 @@ async def test_the_levers_of_many_rooms_are_restored_in_few_round_trips(services
     after = await services.redis.info("stats")
     assert await services.redis.zcount("emq:{cm}:glimit", 3, 3) == 450
     assert after["total_reads_processed"] - before["total_reads_processed"] < 450
+
+
+async def test_a_restarted_redis_loses_the_levers_and_pauses_that_ended_without_it(
+    services: Services,
+) -> None:
+    (lanes,) = services.guesses.queues
+    await set_plan(services, OLGA, "gold", {})
+    async with services.database.transaction() as sql:
+        room_ids = await add_rooms_on_plan(sql, services.ids.mint, "gold", range(-4, 0))
+        await sql.execute(update(rooms).values(plan=None))
+    paused, limited, weighted, capped = room_ids
+    await lanes.pause(paused)
+    await lanes.limit(limited, 1)
+    await lanes.weight(weighted, 3)
+    await lanes.cap(capped, 1, 1)
+    keys = [f"emq:{{cm}}:{lever}" for lever in ("paused", "glimit", "gweight", "gcap")]
+    assert await services.redis.exists(*keys) == 4
+    await Maintenance(services).restore_messages_and_levers()
+    assert await services.redis.exists(*keys) == 0
 
 
 async def test_a_room_without_levers_needs_nothing_after_a_restart_of_redis(room: Room) -> None:
