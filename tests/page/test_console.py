@@ -116,3 +116,21 @@ async def test_a_token_is_in_no_address_and_an_open_page_ends_with_it(
     (cookie,) = await page.context.cookies()
     assert (cookie["path"], cookie["sameSite"]) == ("/game/console", "Strict")
     assert cookie["httpOnly"]
+
+
+async def test_a_script_of_another_page_on_the_host_can_read_no_form(
+    services: Services, console: str, browser: Browser
+) -> None:
+    await open_room(services, -1, "Chess")
+    page = await open_link(browser, console)
+    await page.goto(f"{console}../health/live")  # it has no policy that restricts a script
+    question = f"{console}confirm?verb=drain"
+    fetched = await page.evaluate("async url => (await fetch(url)).text()", question)
+    async with page.context.expect_page() as opening:
+        await page.evaluate("url => { window.opened = open(url) }", question)
+    opened = await opening.value
+    await expect(opened.get_by_role("button", name="Drain")).to_be_visible()
+    in_window = await page.evaluate("""() => {
+        try { return opened.document.body.innerHTML } catch { return "" }
+    }""")
+    assert ["form_token" in html for html in (fetched, in_window)] == [False, False]

@@ -63,6 +63,15 @@ def read_grant(key: bytes, request: Request) -> Grant:
     return Grant.from_token(key, request.cookies.get(_COOKIE, ""))
 
 
+def refuse_script(request: Request) -> None:
+    """Keep a form's token from scripts of the players' page, whose requests carry the cookie.
+
+    Scripts can't forge this header. The policies of the answer close frames and windows to them.
+    """
+    if request.headers.get("sec-fetch-dest", "document") != "document":
+        raise HTTPException(403, "Open this address in a tab of your browser.")
+
+
 def open_session(key: bytes, request: Request, *, is_https: bool) -> Response:
     """Copy a link's token from the Authorization header into a cookie.
 

@@ -17,7 +17,7 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import Message, Receive, Scope, Send
 
 from bot.settings import Settings
-from bot.web.console.access import Grant, open_session, read_grant
+from bot.web.console.access import Grant, open_session, read_grant, refuse_script
 from bot.web.console.actions import run_action
 from bot.web.console.queries import ActionForm, parse
 from bot.web.console.rendering import Trends, hash_style, load_templates
@@ -38,6 +38,7 @@ _POLICY: Final = (
 )
 _HEADERS: Final = {
     "cache-control": "no-store",
+    "cross-origin-opener-policy": "same-origin",  # see ``refuse_script``
     "referrer-policy": "no-referrer",
     "x-content-type-options": "nosniff",
     "x-accel-buffering": "no",
@@ -128,6 +129,7 @@ class Console:
     async def _show_confirmation(self, request: Request) -> Response:
         grant = read_grant(self._key, request)
         grant.refuse_reader()
+        refuse_script(request)
         context = await self._views.read_confirmation(request.query_params)
         context["form_token"] = grant.to_form_token(self._key)
         return HTMLResponse(self._render("confirm.html", grant=grant, **context))
