@@ -166,6 +166,15 @@ async def test_an_action_reaches_exactly_the_rooms_that_were_confirmed(
     assert [action.target for action in await list_page_actions(services)] == [second, first] * 2
 
 
+async def test_a_room_that_was_deleted_after_the_question_stops_no_other_room(
+    services: Services, client: AsyncClient
+) -> None:
+    _, room_id = await open_room(services, -1, "Chess")
+    form = await ask(client, "pause")
+    assert await submit(client, form, rooms=f"{NO_ROOM} {room_id}") == 200
+    assert [action.target for action in await list_page_actions(services)] == [room_id]
+
+
 async def test_only_the_limits_that_were_filled_in_change(
     services: Services, client: AsyncClient
 ) -> None:
@@ -265,3 +274,20 @@ async def test_the_page_says_that_a_server_is_away(services: Services) -> None:
         response = await client.get("")
     assert response.status_code == 503
     assert "codemojex doctor" in response.text
+
+
+async def test_an_action_that_redis_missed_asks_to_be_sent_again(
+    services: Services, client: AsyncClient
+) -> None:
+    _, room_id = await open_room(services, -1, "Chess", guesses=1)
+    await operators.set_room_pause(services, OLGA, room_id, is_paused=True)
+    form = await ask(client, "resume", room=room_id)
+    await services.redis.config_set("min-replicas-to-write", 1)
+    try:
+        response = await client.post("run", data=form)
+    finally:
+        await services.redis.config_set("min-replicas-to-write", 0)
+    assert await score_all(services) == 0
+    assert "Reload this page" in response.text
+    await submit(client, form)
+    assert await score_all(services) == 1

@@ -72,19 +72,28 @@ async def run_action(services: Services, operator: Operator, form: ActionForm) -
     match form.verb:
         case Verb.PAUSE | Verb.RESUME:
             is_paused = form.verb is Verb.PAUSE
-            for room in form.rooms:
+            for room in await _find_remaining_rooms(services, form):
                 await operators.set_room_pause(services, operator, room, is_paused=is_paused)
         case Verb.SET:
             changes = _read_changes(form)
-            for room in form.rooms:
+            for room in await _find_remaining_rooms(services, form):
                 await operators.set_room_levers(services, operator, room, changes)
         case Verb.DRAIN:
-            for room in form.rooms:
+            for room in await _find_remaining_rooms(services, form):
                 await operators.drain(services, operator, room, form.player)
         case Verb.REDRIVE:
             await operators.redrive(services, operator, form.rooms)
         case Verb.DELETE_DEAD:
             await operators.delete_dead(services, operator, form.rooms)
+
+
+async def _find_remaining_rooms(services: Services, form: ActionForm) -> list[RoomId]:
+    """``/deleteme`` may have deleted a private room since the question."""
+    async with services.database.reading() as sql:
+        rooms = await get_rooms(sql, form.rooms)
+    if not rooms:
+        raise HTTPException(404, "No room matches any more.")
+    return [room for room in form.rooms if room in rooms]
 
 
 def _read_changes(form: ActionForm) -> Values:

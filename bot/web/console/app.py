@@ -84,7 +84,7 @@ class Console:
             await self._router(scope, receive, send)
         except Exception as error:  # noqa: BLE001 - ``_explain`` logs bugs
             problem = _explain(error)
-            page = self._render("problem.html", problem=problem)
+            page = self._render("problem.html", problem=problem, method=request.method)
             response = HTMLResponse(page, problem.status_code)
             await response(scope, receive, send)
 
