@@ -12,7 +12,7 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from bot.cli.servers import AsJson, run_on_servers
+from bot.cli.servers import AsJson, print_result, run_on_servers
 from bot.texts.operators import format_age, format_title
 from engine.service.overview import Overview, read_overview
 from engine.service.services import Services
@@ -33,7 +33,7 @@ def rooms(
     async def show(services: Services) -> None:
         if as_json:
             overview = await _read_overview(services, search)
-            Console().print_json(data=asdict(overview))
+            print_result(asdict(overview), [], as_json=True)
         elif sys.stdout.isatty():
             await _watch(services, search)
         else:

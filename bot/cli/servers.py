@@ -59,7 +59,7 @@ def find_servers(settings: Settings) -> tuple[Settings, str]:
 def print_result(data: object, lines: list[str], *, as_json: bool) -> None:
     """Print ``data`` as JSON for programs, or ``lines`` for people."""
     if as_json:
-        Console().print_json(data=data)
+        Console().print_json(data=data, ensure_ascii=True)  # titles may have control characters
     else:
         typer.echo("\n".join(lines))
 

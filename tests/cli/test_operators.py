@@ -15,12 +15,14 @@ from bot.runtime import open_services
 from bot.settings import load_settings
 from bot.valkey import EmbeddedValkey
 from engine.game.messages import AdminAction, BoardUpdate
+from engine.ids import RoomId
 from engine.lanes import State
+from engine.service.operators import set_room_pause
 from engine.service.services import Outcome, Services
 from engine.store.tables import chats
 from tests.cli import program
 from tests.cli.program import Done
-from tests.service.room import BEN, Room, bury_all, claim, score_all, unsent
+from tests.service.room import BEN, OLGA, Room, bury_all, claim, score_all, unsent
 
 Run = Callable[..., Awaitable[Done]]
 
@@ -77,6 +79,17 @@ async def test_rooms_never_cuts_an_id(services: Services, codemojex: Run) -> Non
     async with services.database.transaction() as sql:
         await sql.execute(update(chats).values(title="A very long title " * 10))
     assert id_ in (await codemojex("rooms", COLUMNS="40")).out
+
+
+async def test_json_brings_no_control_character_of_a_title_to_the_terminal(
+    services: Services, codemojex: Run
+) -> None:
+    _, id_ = await start(services, -1, 1)
+    await set_room_pause(services, OLGA, RoomId(id_), is_paused=True)
+    async with services.database.transaction() as sql:
+        await sql.execute(update(chats).values(title="\x9b2J\u202e"))
+    for command in ("rooms", "history"):
+        assert r"\u009b2J\u202e" in (await codemojex(command, "--json")).out
 
 
 async def test_rooms_counts_bots_and_workers(
