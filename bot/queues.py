@@ -29,8 +29,8 @@ def build_message_queues(redis: SharedRedis, count: int) -> Partitions:
     return Partitions([build(redis.for_tag(name), name) for name in names])
 
 
-async def adopt_partition_count(redis: SharedRedis, settings: Settings) -> None:
-    """Change the number of partitions in Redis to the setting, or raise a ``ProgramError``.
+async def check_partition_count(redis: SharedRedis, settings: Settings) -> int:
+    """Return Redis's number of partitions. Raise a ``ProgramError`` if the setting can't work.
 
     Another number gives most rooms another queue, so no worker would find their old guesses.
     Unsent messages are no obstacle: workers enqueue them again from the outbox.
@@ -39,7 +39,7 @@ async def adopt_partition_count(redis: SharedRedis, settings: Settings) -> None:
     processes = await count_processes(redis)
     old_count = int(await redis.get(PARTITION_COUNT) or 1)
     if old_count == settings.partitions:
-        return
+        return old_count
     old_guesses = build_guess_queues(redis, settings, old_count)
     stats = await old_guesses.stats(0)
     left = stats.waiting + stats.scheduled + stats.in_flight + stats.dead
@@ -50,7 +50,15 @@ async def adopt_partition_count(redis: SharedRedis, settings: Settings) -> None:
             "the workers score all guesses, and stop the workers. A killed process counts as "
             "running for a minute"
         )
-    for lanes in old_guesses.queues:
+    return old_count
+
+
+async def adopt_partition_count(redis: SharedRedis, settings: Settings) -> None:
+    """Change the number of partitions in Redis to the setting, or raise a ``ProgramError``."""
+    old_count = await check_partition_count(redis, settings)
+    if old_count == settings.partitions:
+        return
+    for lanes in build_guess_queues(redis, settings, old_count).queues:
         await lanes.reset_levers()  # they would be outdated if this queue is used again
     for lanes in build_message_queues(redis, old_count).queues:
         await lanes.delete_jobs()  # a job outside of its chat's queue can't be completed

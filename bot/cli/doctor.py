@@ -18,7 +18,7 @@ from bot.alerts.chat import check_operator_chat
 from bot.cli.servers import find_servers
 from bot.errors import ProgramError, UnknownTokenError
 from bot.logs import configure_logs
-from bot.queues import build_guess_queues, build_message_queues
+from bot.queues import build_guess_queues, build_message_queues, check_partition_count
 from bot.settings import Settings, find_unknown_variables, load_settings, refuse_misspelt
 from bot.telegram.api import READ_GROUPS, AiohttpRequest, open_bot
 from bot.web.webhook import PATH
@@ -100,6 +100,7 @@ async def _check_redis(report: _Report, settings: Settings, redis_url: str) -> N
             report.complain("no bot or no worker runs; start `codemojex up`, or one of each")
         await runtime.check_replicas(redis, settings.redis_replicas)
         report.approve(f"Redis has enough replicas ({settings.redis_replicas} needed)")
+        await check_partition_count(redis, settings)
 
 
 async def _check_primaries(report: _Report, redis: SharedRedis) -> None:
@@ -110,9 +111,19 @@ async def _check_primaries(report: _Report, redis: SharedRedis) -> None:
             continue
         checked.add(server["run_id"])
         seconds, _ = await client.time()
-        _check_clock(report, "Redis", seconds)
-        await _check_persistence(report, client, server)
-        await _check_redis_writable(report, client, tag)
+        name = _name_server(server)
+        if server["cluster_enabled"]:
+            name += f" at {await _find_address(client)}"
+        _check_clock(report, name, seconds)
+        await _check_persistence(report, client, name, server)
+        await _check_redis_writable(report, client, name, tag)
+
+
+async def _find_address(redis: Redis) -> str:
+    pool: Any = redis.connection_pool
+    connection = await pool.get_connection()
+    await pool.release(connection)
+    return f"{connection.host}:{connection.port}"
 
 
 def _check_clock(report: _Report, server: str, server_time_s: float) -> None:
@@ -126,8 +137,9 @@ def _check_clock(report: _Report, server: str, server_time_s: float) -> None:
         report.approve(f"the clocks of this machine and of {server} agree")
 
 
-async def _check_persistence(report: _Report, redis: Redis, server: dict[str, Any]) -> None:
-    name = _name_server(server)
+async def _check_persistence(
+    report: _Report, redis: Redis, name: str, server: dict[str, Any]
+) -> None:
     if runtime.may_lose_guesses(server):
         report.complain(f"{name} may lose guesses; {runtime.KEEP_GUESSES}")
         return
@@ -142,13 +154,13 @@ async def _check_persistence(report: _Report, redis: Redis, server: dict[str, An
         report.complain(f"{name} loses guesses in a power cut; set appendfsync always there")
 
 
-async def _check_redis_writable(report: _Report, redis: Redis, tag: str) -> None:
+async def _check_redis_writable(report: _Report, redis: Redis, name: str, tag: str) -> None:
     try:
         await redis.set(f"{{{tag}}}:tried", 1)
     except ResponseError as error:
-        report.complain(f"Redis refuses to write ({error}); check its maxmemory and its disk")
+        report.complain(f"{name} refuses to write ({error}); check its maxmemory and its disk")
     else:
-        report.approve("Redis accepts writes")
+        report.approve(f"{name} accepts writes")
 
 
 def _name_server(server: dict[str, Any]) -> str:
@@ -192,8 +204,11 @@ async def _check_webhook(report: _Report, settings: Settings, bot: Bot) -> None:
     info = await bot.get_webhook_info()
     expected_url = f"{settings.public_url}{PATH}" if settings.public_url else ""
     if info.url != expected_url:
+        # Many programs put the token into the address of their webhook.
+        _, _, secret = settings.token.partition(":")
+        url = info.url.replace(secret, "[token]")
         report.complain(
-            f"Telegram sends updates to {info.url or 'a bot that polls'}, against the settings; "
+            f"Telegram sends updates to {url or 'a bot that polls'}, against the settings; "
             "stop other programs with this token, and restart the bot"
         )
     elif info.pending_update_count and info.last_error_message:

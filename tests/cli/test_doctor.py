@@ -8,10 +8,12 @@ from subprocess import Popen
 
 import pytest
 from redis.asyncio import Redis
+from telegram import Bot
 
 from bot.valkey import EmbeddedValkey
 from tests.cli import program
 from tests.fake_telegram import FakeTelegram, Fault
+from tests.servers.cluster import Cluster
 from tests.telegram.conftest import RunBot
 
 FindProblems = Callable[..., Awaitable[str]]
@@ -57,6 +59,7 @@ async def test_each_problem_is_named_with_its_remedy(
         assert "@BotFather" in await find_problems(TELEGRAM_TOKEN=unknown_token)
         public_url = "https://bot.example.org"
         assert "restart the bot" in await find_problems(CODEMOJEX_PUBLIC_URL=public_url)
+        assert "set it to 1" in await find_problems(CODEMOJEX_PARTITIONS="8")
         assert "connect more" in await find_problems(CODEMOJEX_REDIS_REPLICAS="1")
         assert "start it" in await find_problems(DATABASE_URL="postgresql://bot@127.0.0.1:1/game")
     await redis.config_set("appendonly", "no")
@@ -82,3 +85,27 @@ async def test_one_run_names_several_problems(
     assert "check its maxmemory" in problems
     assert "of Telegram differ" in problems
     assert "send /start" in problems
+
+
+@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+async def test_the_webhook_of_another_program_is_named_without_the_token(
+    find_problems: FindProblems, telegram: FakeTelegram
+) -> None:
+    async with Bot(telegram.token, base_url=f"{telegram.url}/bot") as bot:
+        await bot.set_webhook(f"http://127.0.0.1:1/{telegram.token}")
+    problems = await find_problems()
+    assert "http://127.0.0.1:1/" in problems
+    assert telegram.token.partition(":")[2] not in problems
+
+
+@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+async def test_a_problem_of_a_cluster_names_its_node(
+    find_problems: FindProblems, tmp_path: Path
+) -> None:
+    with Cluster(tmp_path) as cluster:
+        port = cluster.find_primary("cm.0")
+        cluster.execute(port, "CONFIG", "SET", "maxmemory", 1)
+        problems = await find_problems(REDIS_URL=cluster.url, CODEMOJEX_PARTITIONS="8")
+    assert f"at 127.0.0.1:{port} refuses to write" in problems
+    assert f"at 127.0.0.1:{port} loses guesses" in problems
+    assert problems.count("loses guesses") == 3
