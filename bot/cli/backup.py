@@ -6,6 +6,7 @@ A backup is a zip file with the queue and the database of `codemojex up`.
 import asyncio
 import os
 import sqlite3
+import zlib
 from contextlib import closing
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -88,7 +89,7 @@ def restore(file: File) -> None:
             _unpack(file, restored)
             count = _prepare(settings.model_copy(update={"data_dir": restored}))
             restored.rename(home)
-    except (OSError, BadZipFile, KeyError) as error:
+    except (OSError, BadZipFile, zlib.error, KeyError) as error:
         raise ProgramError(f"cannot restore {file} ({error}); is it a backup?") from None
     typer.echo(f"{home.absolute()} is restored. Open rounds with a new board: {count}.")
 

@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from subprocess import Popen
 from typing import Final
+from zipfile import ZIP_DEFLATED, ZipFile
 
 from redis.asyncio import Redis
 from sqlalchemy import select
@@ -99,3 +100,14 @@ async def test_a_restored_backup_has_each_accepted_guess_once_and_new_boards(
         round_ = await room.round()
     assert {f"-1001:{number}" for number in range(1_000, 1_200)} <= set(sources)
     assert round_.guess_count == len(sources)
+
+
+async def test_a_damaged_backup_is_refused_in_one_line(
+    program_server: Popen[str], tmp_path: Path
+) -> None:
+    with ZipFile(tmp_path / "game.zip", "w") as archive:
+        archive.writestr("valkey.rdb", b"\xff")
+        archive.getinfo("valkey.rdb").compress_type = ZIP_DEFLATED
+    done = await run(program_server, tmp_path, {}, "restore", "game.zip")
+    assert done.error.startswith("codemojex: cannot restore game.zip")
+    assert not (tmp_path / HOME).exists()
