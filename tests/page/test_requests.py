@@ -116,6 +116,25 @@ async def test_a_page_that_is_open_does_not_store_a_deleted_player_again(
         assert await find_player(sql, ANA.account_ref) is None
 
 
+async def test_a_room_that_stays_watched_shows_new_pages_no_deleted_name(
+    room: Room, client: PageClient, address: str
+) -> None:
+    following = asyncio.create_task(client.follow())
+    await room.post(await room.wrong(), BEN)
+    await wait_until(lambda: "'Ben'" in str(client.states), "the page shows Ben's guess")
+    offer = DeletionOffer(BEN.account_ref, room.services.clock.now_ms() // 1_000 + 60)
+    await accept_deletion(room.services, Request(room.place, BEN, Source("press:2:1")), offer)
+    await room.post(await room.wrong(1))
+    await wait_until(lambda: "'Ana'" in str(client.states), "the room was read again")
+    async with httpx.AsyncClient(base_url=address) as http:
+        newcomer = PageClient(http)
+        await newcomer.open()
+        await newcomer.follow(states=1)
+    following.cancel()
+    await asyncio.wait([following])
+    assert [guess[2] for guess in newcomer.states[0]["round"]["guesses"]] == ["👤", "Ana"]
+
+
 async def test_two_players_who_open_the_next_round_at_once_both_go_on_to_it(
     room: Room, client: PageClient
 ) -> None:

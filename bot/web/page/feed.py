@@ -61,9 +61,10 @@ class _WatchedRoom:
         if round_id != self.round_id:
             self.round_id = round_id
             self._guesses = []
-        known = {guess.seq for guess in self._guesses}
         if view.round is not None:
-            self._guesses += [guess for guess in view.round.guesses if guess.seq not in known]
+            # A known guess keeps its place and gets the new name, since /deleteme changes names.
+            by_seq = {guess.seq: guess for guess in (*self._guesses, *view.round.guesses)}
+            self._guesses = list(by_seq.values())
         self.view = view
         self._encoded.clear()
 
