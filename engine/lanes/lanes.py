@@ -345,10 +345,9 @@ class Lanes:
 
     async def delete_dead(self, job_ids: Iterable[str]) -> int:
         """Delete the given jobs if they are dead; returns how many were."""
-        dead = set(await self._list_dead_ids())
         deleted = 0
-        for portion in _split(dead.intersection(job_ids)):
-            deleted += await self._run("drain", "", *portion)
+        for portion in _split(job_ids):
+            deleted += await self._run("delete_dead", *portion)
         return deleted
 
     async def delete_jobs(self) -> None:

@@ -125,6 +125,16 @@ async def test_a_job_that_always_fails_is_buried_and_holds_nobody_up(
     assert await _is_idle(lanes)
 
 
+async def test_a_dead_job_is_either_deleted_or_redriven(redis: Redis) -> None:
+    lanes = Lanes(redis, "cm", job_kind="JOB", max_attempts=1)
+    await _enqueue(lanes, 1)
+    (failed,) = await lanes.claim(1, 60_000)
+    await lanes.retry(failed, "a bug")
+    job_ids = [failed.id]
+    deleted, redriven = await asyncio.gather(lanes.delete_dead(job_ids), lanes.redrive(job_ids))
+    assert deleted + redriven == 1
+
+
 async def test_an_outage_burns_no_attempt_and_the_worker_comes_back(lanes: Lanes) -> None:
     attempts: list[int] = []
 
