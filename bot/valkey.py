@@ -146,7 +146,13 @@ def _choose_allocator() -> dict[str, str]:
     if sys.platform != "linux":
         return {}
     library = distribution("cmeel-mimalloc").locate_file("cmeel.prefix/lib/libmimalloc.so")
-    return {"LD_PRELOAD": str(library)}
+    variables = {"LD_PRELOAD": str(library)}
+    trial = subprocess.run(
+        [sys.executable, "--version"], env=os.environ | variables, capture_output=True, check=False
+    )
+    if trial.returncode != 0:  # mimalloc needs libatomic, which a plain Debian lacks
+        return {}
+    return variables
 
 
 def save_snapshot(data_dir: Path, url: str) -> Path:

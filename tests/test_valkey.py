@@ -110,6 +110,15 @@ async def test_a_server_whose_disk_is_full_ends_and_goes_on_once_there_is_room(
         assert answered <= await read_keys(server)
 
 
+async def test_a_server_starts_on_a_machine_without_a_usable_libatomic(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "libatomic.so.1").touch()
+    monkeypatch.setenv("LD_LIBRARY_PATH", str(tmp_path))
+    with EmbeddedValkey(tmp_path / "data") as server:
+        assert await read_keys(server) == set()
+
+
 async def test_a_killed_process_takes_its_server_with_it(
     tmp_path: Path, owner: subprocess.Popen[str]
 ) -> None:
