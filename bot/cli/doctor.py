@@ -217,4 +217,4 @@ async def _check_webhook(report: _Report, settings: Settings, bot: Bot) -> None:
             f"({info.last_error_message}); see whether {expected_url} leads to CODEMOJEX_LISTEN"
         )
     else:
-        report.approve("Telegram delivers updates")
+        report.approve("Telegram reports no undeliverable updates")

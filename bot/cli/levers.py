@@ -108,7 +108,10 @@ def pause(room: Annotated[str | None, ROOM_ARGUMENT] = None, *, is_all: All = Fa
 def resume(room: Annotated[str | None, ROOM_ARGUMENT] = None, *, is_all: All = False) -> None:
     """End a pause by an operator. Rooms that their own chats paused stay paused."""
     _set_pause(room, is_all=is_all, is_paused=False)
-    typer.echo("Resumed. Rooms that their own chats paused stay paused.")
+    if is_all:
+        typer.echo("Resumed. Rooms that were paused one by one stay paused.")
+    else:
+        typer.echo("Resumed. A pause by the chat or by `pause --all` stays.")
 
 
 def _set_pause(room: str | None, *, is_all: bool, is_paused: bool) -> None:

@@ -63,13 +63,13 @@ async def _read_overview(services: Services, search: str) -> Overview:
 def _draw(overview: Overview) -> Group:
     guesses = overview.guesses
     summary = (
-        f"Running: {overview.bots} bots, {overview.workers} workers.\nGuesses: "
+        f"Running bots: {overview.bots}, workers: {overview.workers}.\nGuesses: "
         f"{guesses.waiting:,} waiting, {guesses.in_flight} in flight, {guesses.dead} dead. "
         f"Longest wait of a room for its turn: {format_age(guesses.longest_wait_ms)}.\nMessages: "
         f"{overview.messages.waiting:,} waiting.\n"
     )
     if not overview.rooms:
-        return Group(summary, "No guess waits in any room.")
+        return Group(summary, "No guess waits in any room. --search finds idle rooms, too.")
     table = Table(box=None, pad_edge=False)
     table.add_column("Room", no_wrap=True, min_width=14)
     table.add_column("Chat")
