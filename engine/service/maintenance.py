@@ -23,6 +23,9 @@ COMMAND_RETENTION_MS: Final = 48 * 3_600_000
 """Telegram delivers an update again for up to a day."""
 _CLOCK_S: Final = 1
 _SWEEP_S: Final = 5
+_OUTBOX_SWEEP_S: Final = 2
+_UNSENT_AGE_MS: Final = 5_000
+"""A message whose job a failover lost waits this long, and then for the next outbox sweep."""
 _PAGE: Final = 1_000
 LEVERS_SYNCED: Final = "{codemojex}:synced"
 """The ``run_id`` of each primary at the last sync. A restart changes it, and may lose levers."""
@@ -50,7 +53,7 @@ class Maintenance:
             group.create_task(repeat(prepare_codes, _SWEEP_S, stop, services))
             group.create_task(repeat(close_past_dailies, _CLOCK_S, stop, services))
             group.create_task(repeat(self.restore_messages_and_levers, _SWEEP_S, stop))
-            group.create_task(repeat(self.enqueue_unsent_messages, _SWEEP_S, stop))
+            group.create_task(repeat(self.enqueue_unsent_messages, _OUTBOX_SWEEP_S, stop))
             group.create_task(repeat(record_scored_counts, _SWEEP_S, stop, services))
             group.create_task(repeat(self.delete_old_commands, _SWEEP_S, stop))
             group.create_task(repeat(self.delete_old_guesses, _CLOCK_S, stop))
@@ -86,7 +89,7 @@ class Maintenance:
 
         The next call takes the next page, so a chat with many messages delays no other for long.
         """
-        before_ms = self._services.clock.now_ms() - 1_000 * _SWEEP_S
+        before_ms = self._services.clock.now_ms() - _UNSENT_AGE_MS
         async with self._services.database.reading() as sql:
             page = await find_unsent_messages(sql, before_ms, self._last_message, _PAGE)
         await enqueue_messages(self._services, page)
