@@ -195,9 +195,11 @@ class Flood:
         sys.stdout.write(
             f"{name}: p50 {phase.p50_ms} ms, p99 {phase.p99_ms} ms, {phase.answers} answers"
         )
-        sys.stdout.write(
-            f"; scores of taps p50 {phase.toast_p50_ms} ms, p99 {phase.toast_p99_ms} ms\n"
-        )
+        if self._toasts_ms:
+            sys.stdout.write(
+                f"; scores of taps p50 {phase.toast_p50_ms} ms, p99 {phase.toast_p99_ms} ms"
+            )
+        sys.stdout.write("\n")
         self._toasts_ms.clear()
         return phase
 
