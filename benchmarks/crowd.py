@@ -14,6 +14,7 @@ from uuid import uuid4
 from init_data_py import sign
 
 from engine.game.model import Round
+from engine.ids import ROUND
 from tests.fake_telegram import Chat, User
 from tests.fake_telegram.http_messages import read_http
 from tests.fake_telegram.webhook import Connection
@@ -44,7 +45,7 @@ class Player:
     async def tap_guess(self) -> None:
         """Press the keys of a guess, and wait for each toast."""
         keys = [self.round.keyboard.index(code) for code in self.draw_wrong_codes()]
-        digits = self.round.id[3:]
+        digits = self.round.id.removeprefix(ROUND)
         taps = [f"t{digits}:{key}" for key in keys]
         board = live_boards(self.chat)[-1]
         for data in (*taps, f"g{digits}"):

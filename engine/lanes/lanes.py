@@ -334,10 +334,8 @@ class Lanes:
         await self.resume(group)  # also puts jobs on the ring that came meanwhile
         return len(leases) + deleted
 
-    async def redrive(self, job_ids: Iterable[str] | None = None) -> int:
-        """Let dead jobs wait again, all or ``job_ids``, with no failures; returns how many."""
-        if job_ids is None:
-            job_ids = await self._list_dead_ids()
+    async def redrive(self, job_ids: Iterable[str]) -> int:
+        """Let the given jobs wait again with no failures, if they are dead; returns how many."""
         redriven = 0
         for portion in _split(job_ids):
             redriven += await self._run("redrive", *portion)
@@ -364,10 +362,6 @@ class Lanes:
         second for 100,000 jobs.
         """
         return [found.decode() for found in await self._run("audit", int(repair))]
-
-    async def _list_dead_ids(self) -> list[str]:
-        entries = await self._read_entries(State.DEAD)
-        return [find_job_id(entry, State.DEAD) for entry in entries]
 
     async def _delete(self, group: str, lane: str | None, *states: State) -> int:
         deleted = 0

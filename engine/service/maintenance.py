@@ -25,7 +25,7 @@ _CLOCK_S: Final = 1
 _SWEEP_S: Final = 5
 _OUTBOX_SWEEP_S: Final = 2
 _UNSENT_AGE_MS: Final = 5_000
-"""A message whose job a failover lost waits this long, and then for the next outbox sweep."""
+"""The sweep enqueues older messages again. A kill or a failover may have lost their jobs."""
 _PAGE: Final = 1_000
 LEVERS_SYNCED: Final = "{codemojex}:synced"
 """The ``run_id`` of each primary at the last sync. A restart changes it, and may lose levers."""

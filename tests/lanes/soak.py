@@ -205,7 +205,8 @@ class Soak:
                 assert await lanes.forget(group) == model.forget(group)
             case 3 | 4:
                 dead = [entry[14:] for entry in model.state.dead]
-                assert await lanes.redrive() == model.redrive(dead, await self._now()) == len(dead)
+                redriven = await lanes.redrive(dead)
+                assert redriven == model.redrive(dead, await self._now()) == len(dead)
             case 5:
                 assert await lanes.audit() == []
             case _:

@@ -66,7 +66,8 @@ def read_grant(key: bytes, request: Request) -> Grant:
 def refuse_script(request: Request) -> None:
     """Keep a form's token from scripts of the players' page, whose requests carry the cookie.
 
-    Scripts can't forge this header. The policies of the answer close frames and windows to them.
+    Scripts can't forge ``Sec-Fetch-Dest``.
+    The CSP blocks their frames, and the opener policy their popups.
     """
     if request.headers.get("sec-fetch-dest", "document") != "document":
         raise HTTPException(403, "Open this address in a tab of your browser.")

@@ -88,7 +88,7 @@ async def run_action(services: Services, operator: Operator, form: ActionForm) -
 
 
 async def _find_remaining_rooms(services: Services, form: ActionForm) -> list[RoomId]:
-    """``/deleteme`` may have deleted a private room since the question."""
+    """``/deleteme`` may have deleted a private room since the confirmation was shown."""
     async with services.database.reading() as sql:
         rooms = await get_rooms(sql, form.rooms)
     if not rooms:

@@ -92,7 +92,8 @@ class _WatchedRoom:
             reader.round = self.round_id
             reader.guesses = 0
         if reader.guesses not in self._encoded:
-            self._encoded[reader.guesses] = _encode(self._build_view(skipped=reader.guesses))
+            news = self._build_view(skipped=reader.guesses)
+            self._encoded[reader.guesses] = _encode(news)
         state = self._encoded[reader.guesses]
         reader.guesses = len(self._guesses)
         return state
@@ -196,7 +197,8 @@ class RoomFeed:
                     yield b":\n\n"
                     continue
                 reader.has_news.clear()
-                yield self._to_event(await self._take_state(room, reader, player))
+                state = await self._take_state(room, reader, player)
+                yield self._to_event(state)
         finally:
             room.readers.remove(reader)
             if not room.readers:
@@ -207,7 +209,8 @@ class RoomFeed:
         if not room.lacks_guesses_for(reader):
             return room.take_news_for(reader)
         view = room.take_view_for(reader)
-        return _encode(await add_own_guesses(self._services, view, player))
+        own_view = await add_own_guesses(self._services, view, player)
+        return _encode(own_view)
 
     def _to_event(self, state: bytes) -> bytes:
         """Write an event. Only the clock differs between readers, so it is put before the state."""
