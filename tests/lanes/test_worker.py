@@ -34,7 +34,7 @@ async def working(
     lanes: Lanes,
     handle: Handle,
     options: WorkerOptions = OPTIONS,
-    is_outage: Callable[[Exception], bool] | None = None,
+    is_outage: Callable[[BaseException], bool] | None = None,
 ) -> AsyncIterator[Worker]:
     """A worker at work for as long as the block lasts."""
     worker = Worker(lanes, handle, options, **({"is_outage": is_outage} if is_outage else {}))

@@ -11,8 +11,9 @@ from playwright.async_api import Page
 from bot.runtime import database_url, open_services
 from bot.settings import Settings
 from engine.game.model import Account
+from engine.retries import is_set_within
 from engine.service import operators
-from engine.service.services import Services, is_set_within
+from engine.service.services import Services
 from engine.service.workers import WorkerPool
 from tests.page.browser import PHONE, SCREENS, fill_screens, open_browser
 from tests.page.client import SilentMessenger

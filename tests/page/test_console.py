@@ -11,9 +11,10 @@ import pytest_asyncio
 from playwright.async_api import Browser, Page, Request, expect
 
 from engine.game.model import Account
+from engine.retries import is_set_within
 from engine.service import operators
 from engine.service.scoring import score_guesses
-from engine.service.services import Services, is_set_within
+from engine.service.services import Services
 from engine.service.status import count_waiting
 from tests.service.room import OLGA, Room, bury_all, claim
 from tests.web.console import make_token, open_room, serve_console

@@ -22,10 +22,11 @@ from bot.web.console.actions import run_action
 from bot.web.console.queries import ActionForm, parse
 from bot.web.console.rendering import Trends, hash_style, load_templates
 from bot.web.console.views import Context, Views
+from engine.retries import is_set_within
 from engine.service.levers import BadLeverError
 from engine.service.operators import UnknownPlanError
 from engine.service.requests import UnknownRoomError
-from engine.service.services import Services, describe_error, is_outage, is_set_within
+from engine.service.services import Services, describe_error, is_outage
 from engine.store.history import Operator, Verb
 
 View = Callable[[QueryParams], Awaitable[Context]]

@@ -1,0 +1,52 @@
+"""The retry policy for outages: exponential backoff with jitter, for as long as it takes."""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+import structlog
+from tenacity import AsyncRetrying, RetryCallState, retry_if_exception, wait_random_exponential
+
+MAX_BACKOFF_S: Final = 2
+"""The longest wait for one of our own servers. A failover takes only a few seconds."""
+
+_log = structlog.get_logger(__name__)
+
+
+def retry_forever(
+    is_transient: Callable[[BaseException], bool],
+    log_event: str,
+    *,
+    stop: asyncio.Event | None = None,
+    max_backoff_s: float = MAX_BACKOFF_S,
+) -> AsyncRetrying:
+    """Build a policy that logs and retries transient errors, and raises all others.
+
+    ``stop`` only cuts a wait short, so the retried function must return once it is set.
+    Concurrent tasks must not share a policy. The waits use "full jitter":
+    https://aws.amazon.com/blogs/architecture/exponential-backoff-and-jitter/
+    """
+
+    async def sleep(seconds: float) -> None:
+        await is_set_within(stop or asyncio.Event(), seconds)
+
+    def log_failure(state: RetryCallState) -> None:
+        error = state.outcome.exception() if state.outcome else None
+        reason = f"{type(error).__name__}: {error}"
+        _log.warning(log_event, error=reason, failures=state.attempt_number)
+
+    return AsyncRetrying(
+        retry=retry_if_exception(is_transient),
+        wait=wait_random_exponential(multiplier=0.1, min=0.05, max=max_backoff_s),
+        sleep=sleep,
+        before_sleep=log_failure,
+    )
+
+
+async def is_set_within(event: asyncio.Event, seconds: float) -> bool:
+    """Wait until ``event`` is set, but no longer than ``seconds``."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await event.wait()
+    return event.is_set()
