@@ -1,14 +1,15 @@
-"""Installs the processes of a benchmark, and reads from Linux what they use."""
+"""Installs the processes of a benchmark, and reads what they use."""
 
 from __future__ import annotations
 
-import os
 import socket
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
+
+import psutil
 
 from tests.installation import Installation
 
@@ -49,17 +50,14 @@ def find_pids(installation: Installation) -> dict[str, int]:
 
 def read_cpu_s(pid: int) -> float:
     """Read how long a process and its children have run on a core, also children that ended."""
-    ticks = 0
-    for stat in Path("/proc").glob("[0-9]*/stat"):
-        with suppress(OSError):  # the process has just ended
-            fields = stat.read_text().rpartition(")")[2].split()
-            parent = int(fields[1])
-            user_and_system_ticks = fields[11:15]
-            if pid in {int(stat.parent.name), parent}:
-                ticks += sum(map(int, user_and_system_ticks))
-    return ticks / os.sysconf("SC_CLK_TCK")
+    parent = psutil.Process(pid)
+    cpu_s = 0.0
+    for process in (parent, *parent.children()):
+        with suppress(psutil.NoSuchProcess):
+            times = process.cpu_times()
+            cpu_s += times.user + times.system + times.children_user + times.children_system
+    return cpu_s
 
 
 def read_resident_bytes(pid: int) -> int:
-    resident_pages = Path(f"/proc/{pid}/statm").read_text().split()[1]
-    return int(resident_pages) * os.sysconf("SC_PAGE_SIZE")
+    return psutil.Process(pid).memory_info().rss

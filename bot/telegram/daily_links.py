@@ -10,9 +10,9 @@ from typing import Final
 
 from telegram import Bot
 
+from bot.signing import sign
 from bot.telegram.keyboards import TODAY, link_start
 from bot.telegram.members import has_left
-from bot.web.page.access import sign
 from engine.game.days import day_of
 from engine.game.messages import Reason, Refusal
 from engine.ids import CHAT, ChatId

@@ -3,8 +3,11 @@
 import json
 import re
 from collections.abc import Mapping
+from functools import cache
 from pathlib import Path
 from typing import Final
+
+from babel import Locale
 
 ENGLISH: Final = "en"
 _PLACEHOLDER: Final = re.compile(r"\{\{(\w+)\}\}")
@@ -38,12 +41,19 @@ TRANSLATIONS: Final[Mapping[str, Sentences]] = _read_translations()
 """By the name of the language as Telegram writes it, in lower case: ``en``, ``pt-br``."""
 
 
-def find_plural(language: str, key: str, form: str) -> str:
-    """Return the sentence of a key in a plural form.
+@cache
+def get_locale(language: str) -> Locale:
+    return Locale.parse(language, sep="-")
+
+
+def find_plural(language: str, key: str, count: int) -> str:
+    """Return the sentence of a key in the plural form for ``count``.
 
     English sentences, which stand for missing translations, have no other form than ``other``. Some
-    sentences are the same for all counts, and have no forms.
+    sentences are the same for all counts, and have no forms. The rules are the CLDR's:
+    https://cldr.unicode.org/index/cldr-spec/plural-rules
     """
+    form = get_locale(language).plural_form(count)
     sentences = TRANSLATIONS[language]
     for name in (f"{key}_{form}", f"{key}_other"):
         if name in sentences:

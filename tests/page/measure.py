@@ -10,7 +10,6 @@ time of the page's process. At last it opens the page on slow 3G.
 from __future__ import annotations
 
 import asyncio
-import os
 import random
 import subprocess
 import sys
@@ -23,6 +22,7 @@ from typing import Final
 import httpx
 import typer
 
+from benchmarks.processes import read_cpu_s
 from bot.logs import configure_logs
 from bot.runtime import database_url, open_services, redis_server, run_until_signal
 from bot.settings import load_settings
@@ -157,7 +157,7 @@ async def measure_watchers(http: httpx.AsyncClient, room: Room, pid: int) -> Non
     waits_ms = []
     guesses = 0
     received_before = sum(received)
-    busy_before_s = processor_s(pid)
+    busy_before_s = read_cpu_s(pid)
     began_s = time.monotonic()
     while (passed_s := time.monotonic() - began_s) < WATCHED_S:
         await room.post(await room.wrong(guesses), Account(2 + guesses % 50, f"P{guesses % 50}"))
@@ -166,7 +166,7 @@ async def measure_watchers(http: httpx.AsyncClient, room: Room, pid: int) -> Non
         await http.get("")
         waits_ms.append(1_000 * (time.perf_counter() - started))
         await asyncio.sleep(max(0, guesses / 10 - passed_s))
-    cores = (processor_s(pid) - busy_before_s) / passed_s
+    cores = (read_cpu_s(pid) - busy_before_s) / passed_s
     states = (sum(received) - received_before) / WATCHERS / passed_s
     rate = f"{guesses / passed_s:.0f} guesses and {states:.1f} states a second"
     typer.echo(f"{WATCHERS} watchers, {rate}: {cores:.2f} of a core")
@@ -204,11 +204,6 @@ def percentiles(times_ms: list[float]) -> str:
     median = times_ms[len(times_ms) // 2]
     slow = times_ms[len(times_ms) * 99 // 100]
     return f"p50 {median:.1f} ms, p99 {slow:.1f} ms"
-
-
-def processor_s(pid: int) -> float:
-    fields = Path(f"/proc/{pid}/stat").read_text(encoding="ascii").rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 if __name__ == "__main__":

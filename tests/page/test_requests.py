@@ -73,7 +73,6 @@ async def test_what_a_page_must_not_do_is_refused_in_a_sentence_and_changes_noth
 ) -> None:
     round_ = await room.round()
     refused = {
-        "a megabyte": (await client.post("guess", round="x" * 1_000_000, guess=[]), 413),
         "no guess": (await client.post("guess", round=round_.id, guess="abcd"), 400),
         "a key too many": (
             await client.post("guess", round=round_.id, guess=round_.keyboard[:5]),
@@ -96,6 +95,8 @@ async def test_what_a_page_must_not_do_is_refused_in_a_sentence_and_changes_noth
     for name, (answer, status) in refused.items():
         assert answer.status_code == status, name
         assert re.fullmatch(r"[A-Z][^<>]+\.", answer.json()["text"]), name
+    too_large = await client.post("guess", round="x" * 1_000_000, guess=[])
+    assert too_large.status_code == 413
     async with httpx.AsyncClient(base_url=address) as stranger:
         assert (await stranger.get("page/stream")).status_code == 401
         assert (await stranger.get("", headers={"host": "evil.example"})).status_code == 400

@@ -9,7 +9,7 @@ import pytest
 from sqlalchemy import select, update
 
 from bot.settings import Settings
-from bot.web.page.access import sign
+from bot.signing import sign
 from engine.store.tables import daily_visits, rounds
 from tests.fake_telegram import Chat, FakeTelegram, Message, User
 from tests.telegram.conftest import RunBot

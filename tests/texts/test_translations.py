@@ -11,9 +11,8 @@ import pytest
 from telegram.constants import CallbackQueryLimit
 
 from bot.texts import translations
-from bot.texts.plurals import find_plural_form
 from bot.texts.render import Writer
-from bot.texts.translations import ENGLISH, TRANSLATIONS
+from bot.texts.translations import ENGLISH, TRANSLATIONS, get_locale
 from engine.game.messages import Reason, Refusal, ScoredGuess
 from engine.game.rules import DAILY, SIZES, Size
 from engine.game.themes import THEMES
@@ -46,7 +45,7 @@ def read_file(language: str) -> dict[str, str]:
 def find_english(language: str) -> dict[str, str]:
     """Return the English sentence for each key that a language needs, with its plural forms."""
     english = read_file(ENGLISH)
-    forms = {find_plural_form(language, count) for count in range(1_001)}
+    forms = {get_locale(language).plural_form(count) for count in range(1_001)}
     needed: dict[str, str] = {}
     for key, sentence in english.items():
         stem, _, form = key.rpartition("_")
@@ -73,7 +72,7 @@ def test_a_language_has_all_sentences_with_their_values(language: str) -> None:
 
 def is_for_one_count(language: str, key: str) -> bool:
     form = key.rpartition("_")[2]
-    counts = [count for count in range(1_001) if find_plural_form(language, count) == form]
+    counts = [count for count in range(1_001) if get_locale(language).plural_form(count) == form]
     return len(counts) == 1
 
 

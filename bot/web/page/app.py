@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Annotated, Any, Final, Literal, TypeVar
 
 import structlog
+from cachetools import TTLCache
 from pydantic import BaseModel, Field, ValidationError
 from redis.exceptions import RedisError
 from starlette.applications import Starlette
@@ -56,7 +57,7 @@ _VERSION: Final = sha256(
 ).hexdigest()[:12]
 _FIRST_MODULES: Final = ("main.js", "room.js", "telegram.js", "codes.js")
 """They ask for the room's news. Browsers load only six files at once by HTTP/1.1."""
-_LARGEST_BODY: Final = 4_096
+_MAX_BODY_BYTES: Final = 4_096
 _TURN_S: Final = 10
 """How long a request waits for the score of its guess. Then the page repeats it."""
 _MEMBERSHIP_S: Final = 180
@@ -105,7 +106,8 @@ class Page:
         self._key = key
         self._feed = RoomFeed(services)
         self._intake = GuessIntake(services)
-        self._places: dict[RoomId, Place] = {}
+        # Entries expire because a group gets a new chat ID when it becomes a supergroup.
+        self._places = TTLCache[RoomId, Place](maxsize=10_000, ttl=10)
         is_local = isinstance(access, LocalAccess)
         script = "" if is_local else _SCRIPT_ELEMENT
         self._documents = {tag: _build_document(tag, script) for tag in TRANSLATIONS}
@@ -126,6 +128,7 @@ class Page:
                 Middleware(TrustedHostMiddleware, allowed_hosts=hosts),
                 Middleware(GZipMiddleware),  # it leaves the stream alone
             ],
+            max_body_size=_MAX_BODY_BYTES,
             exception_handlers={
                 HTTPException: _refuse,
                 **dict.fromkeys(_OUTAGES, _postpone),
@@ -296,8 +299,9 @@ class Page:
     async def _read_place(self, room_id: RoomId) -> Place:
         async with self._services.database.reading() as sql:
             rooms = await get_rooms(sql, [room_id])
-        self._places[room_id] = rooms[room_id].place
-        return self._places[room_id]
+        place = rooms[room_id].place
+        self._places[room_id] = place
+        return place
 
 
 def _to_request(session: Session, place: Place, action: _Action) -> requests.Request:
@@ -364,13 +368,9 @@ def _preload_modules() -> str:
 
 
 async def _read_body(request: Request, model: type[B]) -> B:
-    body = bytearray()
-    async for chunk in request.stream():
-        body += chunk
-        if len(body) > _LARGEST_BODY:
-            raise HTTPException(413, "page_unreadable")
+    body = await request.body()
     try:
-        return model.model_validate_json(bytes(body))
+        return model.model_validate_json(body)
     except ValidationError:
         raise HTTPException(400, "page_unreadable") from None
 
