@@ -33,7 +33,8 @@ def retry_forever(
 
     def log_failure(state: RetryCallState) -> None:
         error = state.outcome.exception() if state.outcome else None
-        reason = f"{type(error).__name__}: {error}"
+        summary = str(error).partition("\n")[0]  # SQLAlchemy appends the whole statement
+        reason = f"{type(error).__name__}: {summary}"
         _log.warning(log_event, error=reason, failures=state.attempt_number)
 
     return AsyncRetrying(
