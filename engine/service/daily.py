@@ -44,7 +44,7 @@ from engine.store.daily import (
     save_visit,
 )
 from engine.store.digests import plan_digest
-from engine.store.rooms import save_player
+from engine.store.players import save_player
 from engine.store.rounds import (
     add_round,
     close_round,

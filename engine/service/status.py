@@ -12,7 +12,8 @@ from engine.lanes import GroupStats, Record, State, Stats
 from engine.service.requests import UnknownRoomError
 from engine.service.scored import ScoredCounts
 from engine.service.services import Services
-from engine.store.rooms import get_player_names, get_rooms
+from engine.store.players import get_player_names
+from engine.store.rooms import get_rooms
 
 _MAX_COUNTED: Final = 100_000
 """Limits the count by player: Redis answers no other client while it reads a room's jobs."""

@@ -22,7 +22,7 @@ from engine.service.services import Services
 from engine.store.daily import DailyResult, add_code, add_result
 from engine.store.guesses import GuessRecord, add_guesses
 from engine.store.outbox import OutgoingMessage
-from engine.store.rooms import save_player
+from engine.store.players import save_player
 from tests.service.room import ANA, BEN, Room
 
 

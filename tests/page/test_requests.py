@@ -25,7 +25,7 @@ from engine.service.pages import RoomView, read_room_view
 from engine.service.privacy import accept_deletion
 from engine.service.requests import Request
 from engine.service.services import Services
-from engine.store.rooms import find_player
+from engine.store.players import find_player
 from tests.page.client import PageClient, add_many_guesses
 from tests.servers.proxy import Proxy
 from tests.service.room import ANA, BEN, Room

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from engine.ids import CHAT, ROOM, RoomId
-from engine.store.rooms import Mint
+from engine.ids import CHAT, ROOM, Mint, RoomId
 from engine.store.statements import Connection, insert_new
 from engine.store.tables import chats, rooms
 

@@ -19,7 +19,7 @@ from engine.service.seals import explain_seal
 from engine.service.services import Outcome, Services
 from engine.service.status import list_waiting_players
 from engine.store.history import list_history
-from engine.store.rooms import find_player
+from engine.store.players import find_player
 from engine.store.tables import (
     chats,
     dailies,

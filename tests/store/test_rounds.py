@@ -20,7 +20,8 @@ from engine.store.guesses import (
     find_best_players,
     find_newest_guess,
 )
-from engine.store.rooms import lock_room_at, save_player
+from engine.store.players import save_player
+from engine.store.rooms import lock_room_at
 from engine.store.rounds import add_round, close_round, newest_round
 from engine.store.statements import Connection
 

@@ -11,7 +11,7 @@ from sqlalchemy import select
 
 from engine.service import maintenance
 from engine.store.database import Database
-from engine.store.rooms import find_player
+from engine.store.players import find_player
 from engine.store.tables import metadata
 from tests.fake_telegram import FakeTelegram
 from tests.telegram.conftest import RunBot

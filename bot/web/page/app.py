@@ -48,8 +48,9 @@ from engine.service.services import Outcome, Services, is_outage
 from engine.store.daily import list_results
 from engine.store.database import DATABASE_ERRORS
 from engine.store.guesses import find_guess
+from engine.store.players import find_player, save_player
 from engine.store.records import read_player_record
-from engine.store.rooms import find_player, get_rooms, lock_room_at, save_player
+from engine.store.rooms import get_rooms, lock_room_at
 
 _STATIC: Final = Path(__file__).parent / "static"
 _VERSION: Final = sha256(
