@@ -5,16 +5,19 @@ from __future__ import annotations
 import json
 import os
 import subprocess
+import sys
 from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
 from benchmarks.figure import Figure, compare, open_valkey
+from benchmarks.processes import find_baseline_python
 from benchmarks.queues import GROUPS, read_result, send, start_worker
 
 _NODE: Final = Path(__file__).parent / "node" / "drain.cjs"
 _AIMS: Final = {
+    "baseline": "0.95x",
     "dramatiq": "12x, never below 10.5",
     "groupmq": "7x, never below 6.3",
     "bullmq": "4x, never below 3.2",
@@ -27,10 +30,13 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
     jobs = (
         {"lanes": 30_000, "dramatiq": 3_000} if is_quick else {"lanes": 100_000, "dramatiq": 10_000}
     )
+    baseline_python = find_baseline_python()
     per_s = defaultdict(list)
     for _ in range(2 if is_quick else 5):
         for name, count in jobs.items():
             per_s[name].append(_drain(name, count))
+        if baseline_python is not None:
+            per_s["baseline"].append(_drain("lanes", jobs["lanes"], baseline_python))
         for name in ("groupmq", "bullmq") if folder else ():
             per_s[name].append(
                 _drain_by_node(name, str(Path(folder or "").absolute()), jobs["lanes"] // 3)
@@ -46,10 +52,10 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
         )
 
 
-def _drain(name: str, jobs: int) -> float:
+def _drain(name: str, jobs: int, python: str = sys.executable) -> float:
     with open_valkey() as url:
         send(name, url, jobs)
-        with start_worker(name, url, jobs) as worker:
+        with start_worker(name, url, jobs, python) as worker:
             return read_result(worker)["per_s"]
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import tempfile
 from collections.abc import Iterator
@@ -28,6 +29,14 @@ def open_installation(
         if database == "SQLite":
             installation.database_url = f"sqlite:///{home}/codemojex.sqlite"
         yield installation
+
+
+def find_baseline_python() -> str | None:
+    """Return the Python of the checkout that ``CODEMOJEX_BASELINE`` names, if it is set."""
+    checkout = os.environ.get("CODEMOJEX_BASELINE")
+    if not checkout:
+        return None
+    return str(Path(checkout).absolute() / ".venv" / "bin" / "python")
 
 
 def choose_webhook_settings() -> dict[str, str]:

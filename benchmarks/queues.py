@@ -65,9 +65,12 @@ async def _send_to_lanes(url: str, jobs: int, pause_s: float) -> None:
 
 
 @contextmanager
-def start_worker(name: str, url: str, jobs: int) -> Iterator[subprocess.Popen[str]]:
+def start_worker(
+    name: str, url: str, jobs: int, python: str = sys.executable
+) -> Iterator[subprocess.Popen[str]]:
     """Start a worker process; it is ready."""
-    command = [sys.executable, "-m", "benchmarks.queues", name, url, str(jobs)]
+    # -P imports the checkout that belongs to this Python, not the working directory.
+    command = [python, "-P", "-m", "benchmarks.queues", name, url, str(jobs)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:  # noqa: S603 - our own
         try:
             assert process.stdout is not None

@@ -40,6 +40,7 @@ class Installation:
             self.valkey = EmbeddedValkey(home / "valkey", options={"appendfsync": "no"})
             self.postgres = PostgresServer()
         self.database_url = ""
+        self.python = sys.executable
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         self._environment: dict[str, str] = {}
         self._stack = ExitStack()
@@ -123,4 +124,4 @@ class Installation:
             process.wait(timeout=60)
 
     def _command(self, command: str) -> list[str]:
-        return [sys.executable, "-m", "bot.cli", command]
+        return [self.python, "-m", "bot.cli", command]

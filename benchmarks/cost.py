@@ -1,0 +1,253 @@
+"""What a guess costs: SQL statements, Redis calls, CPU time and memory.
+
+To compare with another commit, check it out, run ``make tools`` there, and name its folder in
+``CODEMOJEX_BASELINE``. Each version gets its own bot, worker and servers, and their runs alternate.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections import defaultdict
+from collections.abc import AsyncIterator, Awaitable, Iterator, Sequence
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
+from dataclasses import dataclass, replace
+from statistics import median
+from typing import Final
+
+import uvloop
+from redis.asyncio import Redis
+from sqlalchemy import Table, func, select, text
+
+from benchmarks.crowd import Action, Player, act_in_turn
+from benchmarks.figure import Figure, compare
+from benchmarks.processes import (
+    choose_webhook_settings,
+    find_baseline_python,
+    find_pids,
+    open_installation,
+    read_cpu_s,
+    read_resident_bytes,
+)
+from engine.ids import MESSAGE
+from engine.lanes import Lanes
+from engine.store.database import Database
+from engine.store.rounds import find_rooms_and_rounds
+from engine.store.tables import guesses, outbox
+from tests.fake_telegram import Chat, FakeTelegram
+from tests.installation import Installation
+from tests.waiting import wait_until
+
+_CHATS: Final = 16
+_PLAYERS_PER_CHAT: Final = 3
+_TIMEOUT_MS: Final = 300_000
+_STATEMENT: Final = re.compile(r"LOG:  (?:statement|execute \S+): (?!BEGIN|COMMIT|ROLLBACK)")
+
+
+@dataclass(frozen=True, slots=True)
+class _Metric:
+    name: str
+    unit: str
+    aim: str = ""
+
+
+def measure(*, is_quick: bool) -> Iterator[Figure]:
+    with ExitStack() as stack:
+        installations = [stack.enter_context(open_installation(is_durable=False))]
+        baseline_python = find_baseline_python()
+        if baseline_python is not None:
+            baseline = stack.enter_context(open_installation(is_durable=False))
+            baseline.python = baseline_python
+            installations.append(baseline)
+        current, *baselines = uvloop.run(_play(installations, is_quick=is_quick))
+    for metric, samples in current.samples.items():
+        if baselines and metric in baselines[0].samples:
+            others = baselines[0].samples[metric]
+            yield compare(metric.name, metric.unit, samples, "baseline", others, aim=metric.aim)
+        else:
+            yield Figure(metric.name, median(samples), metric.unit, aim=metric.aim)
+
+
+async def _play(installations: Sequence[Installation], *, is_quick: bool) -> list[_Version]:
+    async with AsyncExitStack() as stack:
+        versions = [await stack.enter_async_context(_start(each)) for each in installations]
+        steps = [
+            _Version.type_one_by_one,
+            _Version.tap_one_by_one,
+            _Version.end_rounds,
+            _Version.flood,
+            _Version.tap_together,
+        ]
+        turns = 1 if is_quick else 7
+        for step in steps * turns:
+            for version in versions:
+                await step(version)
+        for version in versions:
+            await version.count_calls()
+        await versions[0].measure_memory(users=1_000 if is_quick else 100_000)
+    return versions
+
+
+@asynccontextmanager
+async def _start(installation: Installation) -> AsyncIterator[_Version]:
+    settings = choose_webhook_settings() | {"CODEMOJEX_CALLS_PER_SECOND": "0"}
+    database = Database(installation.database_url)
+    async with (
+        FakeTelegram(is_unlimited=True) as telegram,
+        Redis.from_url(installation.valkey.url) as redis,
+    ):
+        await asyncio.to_thread(installation.configure, telegram.url, telegram.token, **settings)
+        for name in ("bot", "worker"):
+            await asyncio.to_thread(installation.start, name)
+        version = _Version(installation, telegram, database, redis)
+        await version.warm_up()
+        yield version
+        await asyncio.to_thread(installation.stop)
+        await database.close()
+
+
+class _Version:
+    """A running version of the program. Each step adds to ``samples``."""
+
+    def __init__(
+        self, installation: Installation, telegram: FakeTelegram, database: Database, redis: Redis
+    ) -> None:
+        self.samples: dict[_Metric, list[float]] = defaultdict(list)
+        self._installation = installation
+        self._telegram = telegram
+        self._database = database
+        self._redis = redis
+        self._players: list[Player] = []
+        self._guesses = 0
+
+    async def warm_up(self) -> None:
+        owners = await self._open_rounds(_CHATS)
+        for owner in owners * _PLAYERS_PER_CHAT:
+            self._players.append(replace(owner, user=self._telegram.user("Player")))
+        await self._guess_together(self._players, Player.type_guess)
+        await self._guess_together(self._players, Player.tap_guess)
+
+    async def type_one_by_one(self) -> None:
+        async with self._measure_cpu("a typed guess", aim="1.1x"):
+            await self._guess_one_by_one(self._players * 3, Player.type_guess)
+
+    async def tap_one_by_one(self) -> None:
+        async with self._measure_cpu("a tapped guess", aim="0.9x"):
+            await self._guess_one_by_one(self._players, Player.tap_guess)
+
+    async def end_rounds(self) -> None:
+        winners = await self._open_rounds(2 * _CHATS)
+        await self._guess_together(winners * 8, Player.type_guess)
+        async with self._measure_cpu("a round's end", aim="0.6x"):
+            await self._guess_one_by_one(winners, lambda each: each.type_codes(each.round.secret))
+
+    async def flood(self) -> None:
+        async with self._measure_cpu("a guess in a flood", aim="1.4x"):
+            await self._guess_together(self._players * 30, Player.type_guess)
+
+    async def tap_together(self) -> None:
+        async with self._measure_cpu("a guess while 48 people tap", aim="1.2x"):
+            for _ in range(3):
+                await self._guess_together(self._players, Player.tap_guess)
+
+    async def count_calls(self) -> None:
+        """Count each guess alone, so that the median leaves out background work."""
+        await self._set_log_statement("all")
+        for player in self._players:
+            async with self._count_calls("a typed guess", sql_aim="8", redis_aim="10"):
+                await _wait_for_answer(player.chat, player.type_guess())
+            async with self._count_calls("a tapped guess", sql_aim="10", redis_aim="20"):
+                await _wait_for_answer(player.chat, player.tap_guess())
+            self._guesses += 2
+        await self._set_log_statement("none")
+
+    async def measure_memory(self, users: int) -> None:
+        before_mb = self._read_memory_mb()
+        for _ in range(users // 1_000):
+            players = []
+            for number in range(1_000):
+                user = self._telegram.user(f"Visitor {self._guesses + number}")
+                players.append(replace(self._players[number % _CHATS], user=user))
+            await self._guess_together(players, Player.type_guess)
+        for name, after_mb in self._read_memory_mb().items():
+            self.samples[_Metric(f"memory of the {name}", "MB", "200")].append(before_mb[name])
+            growth = _Metric(f"growth of the {name} after {users:,} users", "MB", "20")
+            self.samples[growth].append(after_mb - before_mb[name])
+
+    async def _open_rounds(self, count: int) -> list[Player]:
+        """Open a round in each of ``count`` new groups. Return their owners."""
+        owner = self._telegram.user("Owner")
+        chats = [self._telegram.supergroup("Room", owner) for _ in range(count)]
+        for chat in chats:
+            await _wait_for_answer(chat, chat.send(owner, "/newgame normal 60"))
+        async with self._database.reading() as sql:
+            rooms = await find_rooms_and_rounds(sql, [(chat.id, 0) for chat in chats])
+        owners = []
+        for chat in chats:
+            round_ = rooms[chat.id, 0].round
+            assert round_ is not None
+            owners.append(Player(owner, chat, round_))
+        return owners
+
+    async def _guess_one_by_one(self, players: Sequence[Player], guess: Action) -> None:
+        for player in players:
+            await _wait_for_answer(player.chat, guess(player))
+        self._guesses += len(players)
+        await self._wait_for_rows(outbox, 0)
+
+    async def _guess_together(self, players: Sequence[Player], guess: Action) -> None:
+        """Hold the answers back meanwhile, because a slower version would send more messages."""
+        messages = Lanes(self._redis, "cm.notify", job_kind=MESSAGE)
+        await messages.pause_queue()
+        await act_in_turn(players, guess)
+        self._guesses += len(players)
+        await self._wait_for_rows(guesses, self._guesses)
+        await messages.resume_queue()
+        await self._wait_for_rows(outbox, 0)
+
+    async def _wait_for_rows(self, table: Table, count: int) -> None:
+        async def has_rows() -> bool:
+            async with self._database.reading() as sql:
+                result = await sql.execute(select(func.count()).select_from(table))
+                return bool(result.scalar_one() == count)
+
+        await wait_until(has_rows, f"{table.name} has {count} rows", _TIMEOUT_MS, poll_ms=100)
+
+    @asynccontextmanager
+    async def _measure_cpu(self, name: str, aim: str) -> AsyncIterator[None]:
+        pids = find_pids(self._installation).values()
+        guesses_before = self._guesses
+        before_s = sum(map(read_cpu_s, pids))
+        yield
+        used_s = sum(map(read_cpu_s, pids)) - before_s
+        per_guess_ms = 1_000 * used_s / (self._guesses - guesses_before)
+        self.samples[_Metric(f"CPU of {name}", "ms", aim)].append(per_guess_ms)
+
+    @asynccontextmanager
+    async def _count_calls(self, name: str, sql_aim: str, redis_aim: str) -> AsyncIterator[None]:
+        """Count statements without BEGIN and COMMIT. A Redis pipeline is a single call."""
+        with self._installation.postgres.log.open() as log:
+            log.read()
+            before = await self._redis.info("stats")
+            yield
+            await asyncio.sleep(0.05)  # the worker cleans up after the answer
+            after = await self._redis.info("stats")
+            statements = len(_STATEMENT.findall(log.read()))
+        calls = after["total_reads_processed"] - before["total_reads_processed"]
+        self.samples[_Metric(f"SQL statements of {name}", "", sql_aim)].append(statements)
+        self.samples[_Metric(f"Redis calls of {name}", "", redis_aim)].append(calls - 1)  # INFO
+
+    async def _set_log_statement(self, value: str) -> None:
+        async with self._database.autocommit() as sql:
+            await sql.execute(text(f"ALTER SYSTEM SET log_statement = '{value}'"))
+            await sql.execute(select(func.pg_reload_conf()))
+
+    def _read_memory_mb(self) -> dict[str, float]:
+        processes = self._installation.processes
+        return {name: read_resident_bytes(each.pid) / 1e6 for name, each in processes.items()}
+
+
+async def _wait_for_answer(chat: Chat, request: Awaitable[object]) -> None:
+    shown = len(chat.sent)
+    await request
+    await wait_until(lambda: len(chat.sent) > shown, "the chat has an answer", _TIMEOUT_MS)
