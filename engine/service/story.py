@@ -19,7 +19,7 @@ async def add_contributions(services: Services, message: OutgoingMessage) -> Out
     outbox keeps the result: a reveal may have to wait and be tried again.
     """
     over = message.content
-    if not isinstance(over, RoundOver) or over.round is None or over.contributions:
+    if not isinstance(over, RoundOver) or over.contributions:
         return message
     async with services.database.reading() as sql:
         listed = await list_oldest_guesses(sql, over.round, LISTED_ON_PAGE)

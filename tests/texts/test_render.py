@@ -4,9 +4,17 @@ from dataclasses import replace
 
 from bot.texts.names import name_html
 from bot.texts.render import Writer
-from engine.game.messages import Answer, Contribution, PlayerSummary, RoundOver, ScoredGuess
-from engine.ids import PlayerId
+from engine.game.messages import (
+    Answer,
+    Contribution,
+    DigestTime,
+    PlayerSummary,
+    RoundOver,
+    ScoredGuess,
+)
+from engine.ids import PlayerId, RoundId
 
+PLAYER = PlayerId("PLR00000000001")
 OVER = RoundOver(
     reason="cracked",
     winner="Mira",
@@ -18,6 +26,10 @@ OVER = RoundOver(
     duration_ms=240_000,
     players=(PlayerSummary("Mira", 3, 400), PlayerSummary("Ben", 6, 360)),
     next_size="normal",
+    records=(),
+    days=1,
+    player_count=2,
+    round=RoundId("RND00000000001"),
     contributions=(Contribution("Ben", 71), Contribution("Mira", 29)),
 )
 
@@ -40,9 +52,11 @@ def test_a_reveal_praises_a_perfect_round_and_mocks_no_lost_one() -> None:
 
 
 def test_a_guess_without_points_tells_how_many_emoji_are_out() -> None:
-    nothing = Answer(ScoredGuess(("🍎", "🍐", "🍊", "🍐"), 0, "Ben"), "scored")
+    nothing = Answer(ScoredGuess(("🍎", "🍐", "🍊", "🍐"), 0, "Ben", PLAYER), "scored")
     assert Writer().write_score_toast(nothing).endswith("0%: 3 fewer to try!")
-    six_places = Answer(ScoredGuess(("🍎", "🍐", "🍊", "🍋", "🍌", "🍉"), 0, "Ben"), "scored")
+    six_places = Answer(
+        ScoredGuess(("🍎", "🍐", "🍊", "🍋", "🍌", "🍉"), 0, "Ben", PLAYER), "scored"
+    )
     assert Writer().write_score_toast(six_places).endswith("0")
 
 
@@ -56,9 +70,9 @@ def test_a_summary_counts_players_of_the_same_name_one_by_one() -> None:
 
 
 def test_in_a_summary_a_guess_that_repeats_an_emoji_hides_no_other() -> None:
-    answers = [Answer(ScoredGuess(("🍎", "🍐", "🍊", "🍋"), 240, "Ana"), "best")]
+    answers = [Answer(ScoredGuess(("🍎", "🍐", "🍊", "🍋"), 240, "Ana", PLAYER), "best")]
     probes = [(emoji,) * 4 for emoji in "🍎🍐🍊🍋🍌🍉🍇🍓"]
-    answers += [Answer(ScoredGuess(probe, 320, "Ana"), "scored") for probe in probes]
+    answers += [Answer(ScoredGuess(probe, 320, "Ana", PLAYER), "scored") for probe in probes]
     html, _ = Writer().compose(answers)
     assert "60%" in html
     assert "80%" not in html
@@ -68,3 +82,11 @@ def test_a_new_round_has_ten_minutes_also_by_the_clock_of_another_process() -> N
     assert Writer().write_duration(600_020) == "10 min"
     assert Writer().write_duration(541_000) == "10 min"
     assert Writer().write_duration(1) == "1 s"
+
+
+def test_summary_keeps_messages_that_it_cannot_summarize() -> None:
+    guess = ScoredGuess(("🍎", "🍐", "🍊", "🍋"), 0, "Ana", PLAYER)
+    answers = [Answer(replace(guess, points=points), "scored") for points in range(0, 200, 20)]
+    digest_off = DigestTime(None, "UTC")
+    html, _ = Writer().compose([*answers, digest_off])
+    assert Writer().write(digest_off) in html

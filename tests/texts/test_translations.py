@@ -16,7 +16,7 @@ from bot.texts.translations import ENGLISH, TRANSLATIONS, get_locale
 from engine.game.messages import Reason, Refusal, ScoredGuess
 from engine.game.rules import DAILY, SIZES, Size
 from engine.game.themes import THEMES
-from engine.ids import RoundId
+from engine.ids import PlayerId, RoundId
 from engine.service.views import Board
 
 LONGEST_LINE: Final = 36
@@ -107,7 +107,7 @@ def check_lines(html: str) -> None:
 
 
 def test_the_newest_guess_fits_in_a_line_of_the_board(language: str) -> None:
-    guess = ScoredGuess(("🍎", "🍐", "🍊", "🍋"), 0, "Wilhelmine A")
+    guess = ScoredGuess(("🍎", "🍐", "🍊", "🍋"), 0, "Wilhelmine A", PlayerId("PLR00000000001"))
     for outcome in ("best", "again", "nothing"):
         line = Writer(language)._write_guess(guess, guess.name, outcome)
         assert len(f"🟢 {_TAG.sub('', line)}") <= LONGEST_LINE, line
