@@ -6,7 +6,8 @@ from typing import Annotated, Final
 from bot.cli.servers import ROOM_ARGUMENT, AsJson, parse_room, print_result, run_on_servers
 from bot.texts.operators import format_time, format_values
 from engine.service.services import Services
-from engine.store.history import HistoryEntry, list_history
+from engine.service.status import read_history
+from engine.store.history import HistoryEntry
 
 _MAX_ROWS: Final = 100
 
@@ -17,8 +18,7 @@ def history(room: Annotated[str | None, ROOM_ARGUMENT] = None, *, as_json: AsJso
         parse_room(room)
 
     async def read(services: Services) -> list[HistoryEntry]:
-        async with services.database.reading() as sql:
-            return await list_history(sql, _MAX_ROWS, room)
+        return await read_history(services, _MAX_ROWS, room)
 
     entries = run_on_servers(read)
     entries.reverse()

@@ -19,8 +19,7 @@ from engine.ids import RoomId
 from engine.service import operators
 from engine.service.levers import find_levers_in_force, find_room_levers, parse_lever
 from engine.service.services import Services
-from engine.service.status import get_room
-from engine.store.plans import find_room_ids_on_plan, get_plans
+from engine.service.status import get_room, list_rooms_on_plan, read_plans
 
 
 def _lever_option(help_: str) -> Any:
@@ -78,9 +77,8 @@ async def _change_room(
 
 
 async def _describe_plan(services: Services, name: str) -> dict[str, Any]:
-    async with services.database.reading() as sql:
-        plans = await get_plans(sql)
-        rooms = await find_room_ids_on_plan(sql, name)
+    plans = await read_plans(services)
+    rooms = await list_rooms_on_plan(services, name)
     if name not in plans:
         raise operators.UnknownPlanError(name, plans)
     levers = find_levers_in_force({"plan": plans[name], "default": load_settings().default_levers})

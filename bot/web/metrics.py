@@ -8,10 +8,10 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from bot.web.health import Health, find_fault
+from engine.service.outbox import read_oldest_message_ms
 from engine.service.scored import read_scored_counts
 from engine.service.services import Services
 from engine.service.status import compute_shares
-from engine.store.outbox import oldest_message_ms
 
 _ROOMS: Final = 10
 """The rooms with most guesses have their own series. The remaining rooms are ``other``."""
@@ -101,7 +101,6 @@ async def _read_queues(services: Services, gauges: _Gauges) -> None:
 
 
 async def _read_outbox(services: Services, gauges: _Gauges) -> None:
-    async with services.database.reading() as sql:
-        oldest_ms = await oldest_message_ms(sql)
+    oldest_ms = await read_oldest_message_ms(services)
     now_ms = services.clock.now_ms()
     gauges.set("oldest_message_seconds", (now_ms - (oldest_ms or now_ms)) / 1000)

@@ -281,3 +281,9 @@ async def close_past_dailies(services: Services) -> None:
         rooms = await close_past_rounds(sql, services.clock.now_ms(), _CLOSED_AT_ONCE)
     if rooms:
         await publish_changed_rooms(services, rooms)
+
+
+async def read_daily_results(services: Services, player: PlayerId) -> list[DailyResult]:
+    """Read a player's results, oldest first."""
+    async with services.database.reading() as sql:
+        return await list_results(sql, player)

@@ -10,7 +10,12 @@ from engine.game.model import Room
 from engine.ids import MESSAGE, MessageId
 from engine.lanes import Submission
 from engine.service.services import Services, describe_error
-from engine.store.outbox import OutgoingMessage, add_messages, delete_all_messages
+from engine.store.outbox import (
+    OutgoingMessage,
+    add_messages,
+    delete_all_messages,
+    oldest_message_ms,
+)
 from engine.store.rounds import find_playing_rooms
 from engine.store.statements import Connection
 
@@ -70,3 +75,9 @@ async def renew_boards(services: Services) -> int:
 
 def _goes_first(content: Message) -> bool:
     return isinstance(content, RoundOver) or content == BoardUpdate(is_new=True)
+
+
+async def read_oldest_message_ms(services: Services) -> int | None:
+    """Return when the oldest unsent message was written, or None if the outbox is empty."""
+    async with services.database.reading() as sql:
+        return await oldest_message_ms(sql)

@@ -3,6 +3,7 @@
 import asyncio
 from dataclasses import dataclass, replace
 
+from engine.ids import RoomId
 from engine.lanes import Stats
 from engine.service.scored import list_most_scored_rooms, read_scored_counts
 from engine.service.services import Services, count_processes
@@ -62,3 +63,10 @@ async def _read_candidates(services: Services, room_filter: RoomFilter, limit: i
 
 def _rank(room: RoomStatus) -> tuple[int, float, bool, str]:
     return room.waiting, room.share.actual, room.blocked_by is not None, room.id
+
+
+async def list_matching_rooms(
+    services: Services, room_filter: RoomFilter, limit: int
+) -> list[RoomId]:
+    async with services.database.reading() as sql:
+        return await search_rooms(sql, room_filter, limit)

@@ -4,16 +4,18 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from engine.game.messages import EndReason
-from engine.game.model import Round, RoundState
+from engine.game.model import Round, RoundState, Source
 from engine.game.rules import FULL_PLACE, STEP
 from engine.ids import PlayerId, RoomId, RoundId
 from engine.service.services import Services
 from engine.store.guesses import (
     ListedGuess,
+    find_guess,
     list_best_guesses,
     list_oldest_guesses,
     rebuild_right_guess,
 )
+from engine.store.records import PlayerRecord, read_player_record
 from engine.store.rooms import get_rooms
 from engine.store.rounds import newest_round
 
@@ -124,3 +126,13 @@ def _reveal(round_: Round, now_ms: int) -> Reveal | None:
     elif round_.is_ended_early:
         reason = "ended"
     return Reveal(reason, round_.secret, round_.nonce, round_.over_ms - round_.opened_ms)
+
+
+async def read_scored_guess(services: Services, source: Source) -> ListedGuess | None:
+    async with services.database.reading() as sql:
+        return await find_guess(sql, source)
+
+
+async def read_record(services: Services, room_id: RoomId, player: PlayerId) -> PlayerRecord:
+    async with services.database.reading() as sql:
+        return await read_player_record(sql, room_id, player)

@@ -2,16 +2,18 @@
 
 import sys
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from engine.game.model import Room
-from engine.ids import PlayerId, RoomId
+from engine.game.model import Levers, Room
+from engine.ids import ActionId, PlayerId, RoomId
 from engine.lanes import GroupStats, Record, State, Stats
 from engine.service.requests import UnknownRoomError
 from engine.service.scored import ScoredCounts
 from engine.service.services import Services
+from engine.store.history import HistoryEntry, list_history
+from engine.store.plans import find_room_ids_on_plan, get_plans
 from engine.store.players import get_player_names
 from engine.store.rooms import get_rooms
 
@@ -154,3 +156,21 @@ async def read_dead_by_room(services: Services) -> dict[RoomId, list[Record]]:
         for job in await lanes.browse(State.DEAD, count=sys.maxsize):
             dead.setdefault(RoomId(job.group), []).append(job)
     return dead
+
+
+async def read_history(
+    services: Services, limit: int, target: str | None = None, older_than: ActionId | None = None
+) -> list[HistoryEntry]:
+    """Read the operators' actions, newest first. ``target`` is a room ID, or None for all."""
+    async with services.database.reading() as sql:
+        return await list_history(sql, limit, target, older_than)
+
+
+async def read_plans(services: Services) -> Mapping[str, Levers]:
+    async with services.database.reading() as sql:
+        return await get_plans(sql)
+
+
+async def list_rooms_on_plan(services: Services, plan: str) -> Sequence[RoomId]:
+    async with services.database.reading() as sql:
+        return await find_room_ids_on_plan(sql, plan)

@@ -9,12 +9,12 @@ from starlette.exceptions import HTTPException
 from bot.web.console.queries import ActionForm, ActionQuery
 from engine.ids import RoomId
 from engine.service import operators
+from engine.service.directory import read_rooms
 from engine.service.levers import parse_lever
+from engine.service.overview import list_matching_rooms
 from engine.service.services import Services
 from engine.service.status import count_waiting, get_room, read_dead_by_room
 from engine.store.history import Operator, Values, Verb
-from engine.store.rooms import get_rooms
-from engine.store.search import search_rooms
 from engine.store.tables import LEVERS
 
 MAX_ROOMS: Final = 1_000
@@ -41,8 +41,7 @@ async def find_targets(services: Services, query: ActionQuery) -> list[Target]:
         raise HTTPException(
             400, f"An action takes at most {MAX_ROOMS:,} rooms. Choose fewer, or use the terminal."
         )
-    async with services.database.reading() as sql:
-        rooms = await get_rooms(sql, counts)
+    rooms = await read_rooms(services, counts)
     titles = {room.id: room.title for room in rooms.values()}
     return [Target(room, titles.get(room), count) for room, count in counts.items()]
 
@@ -61,8 +60,7 @@ async def _count_waiting_by_room(services: Services, query: ActionQuery) -> dict
         room = await get_room(services, query.room)
         room_ids = [room.id]
     else:
-        async with services.database.reading() as sql:
-            room_ids = await search_rooms(sql, query.room_filter, MAX_ROOMS + 1)
+        room_ids = await list_matching_rooms(services, query.room_filter, MAX_ROOMS + 1)
     counting = [count_waiting(services, room_id, query.player) for room_id in room_ids]
     counts = await asyncio.gather(*counting)
     return dict(zip(room_ids, counts, strict=True))
@@ -89,8 +87,7 @@ async def run_action(services: Services, operator: Operator, form: ActionForm) -
 
 async def _find_remaining_rooms(services: Services, form: ActionForm) -> list[RoomId]:
     """``/deleteme`` may have deleted a private room since the confirmation was shown."""
-    async with services.database.reading() as sql:
-        rooms = await get_rooms(sql, form.rooms)
+    rooms = await read_rooms(services, form.rooms)
     if not rooms:
         raise HTTPException(404, "No room matches any more.")
     return [room for room in form.rooms if room in rooms]

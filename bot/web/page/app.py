@@ -40,17 +40,14 @@ from engine.game.model import Account, Place, page_source
 from engine.game.rules import SIZES
 from engine.ids import RoomId, RoundId
 from engine.service import requests
-from engine.service.daily import open_daily, read_daily_over
+from engine.service.daily import open_daily, read_daily_over, read_daily_results
+from engine.service.directory import read_player, read_rooms, register_player, register_room
 from engine.service.guesses import GuessIntake
 from engine.service.languages import read_chosen_language
+from engine.service.pages import read_record, read_scored_guess
 from engine.service.rounds import open_round
 from engine.service.services import Outcome, Services, is_outage
-from engine.store.daily import list_results
 from engine.store.database import DATABASE_ERRORS
-from engine.store.guesses import find_guess
-from engine.store.players import find_player, save_player
-from engine.store.records import read_player_record
-from engine.store.rooms import get_rooms, lock_room_at
 
 _STATIC: Final = Path(__file__).parent / "static"
 _VERSION: Final = sha256(
@@ -170,15 +167,13 @@ class Page:
 
     async def _check_player(self, session: Session) -> None:
         """Refuse players who deleted their data: an open page must not store it again."""
-        async with self._services.database.reading() as sql:
-            player = await find_player(sql, session.account.account_ref)
+        player = await read_player(self._services, session.account.account_ref)
         if player != session.player:
             raise HTTPException(403, "page_deleted")
 
     async def _open_session(self, launch_data: str, start: str) -> Session:
         room, account = await self._access.identify(launch_data, start)
-        async with self._services.database.transaction() as sql:
-            player = await save_player(sql, account, self._services.ids.mint)
+        player = await register_player(self._services, account)
         return Session(room, player, account, checked_s=0)
 
     async def _stream(self, request: Request) -> Response:
@@ -218,8 +213,7 @@ class Page:
     async def _answer_record(self, request: Request) -> Response:
         """Answer with the rounds that the player played and won in this room."""
         session = await self._find_session(request)
-        async with self._services.database.reading() as sql:
-            record = await read_player_record(sql, session.room, session.player)
+        record = await read_record(self._services, session.room, session.player)
         return JSONResponse(record._asdict())
 
     async def _answer_daily(self, request: Request) -> Response:
@@ -228,8 +222,7 @@ class Page:
         over = await read_daily_over(self._services, session.room, session.player)
         if over is None:
             return JSONResponse({})
-        async with self._services.database.reading() as sql:
-            results = await list_results(sql, session.player)
+        results = await read_daily_results(self._services, session.player)
         days = [(each.day, len(each.points), each.is_solved) for each in results[-_SHOWN_DAYS:]]
         result = self._write_result(_create_writer(request), over)
         answer = {"record": asdict(over.record), "days": days, "result": result}
@@ -262,8 +255,7 @@ class Page:
             if isinstance(outcome, Refusal):
                 return JSONResponse({"text": _explain(request, outcome)}, 409)
             if outcome is Outcome.REPEATED:  # it may have been scored before
-                async with self._services.database.reading() as sql:
-                    row = await find_guess(sql, guess.source)
+                row = await read_scored_guess(self._services, guess.source)
                 if row is not None:
                     return JSONResponse({"row": row})
             await asyncio.wait([score], timeout=_TURN_S)
@@ -291,15 +283,13 @@ class Page:
         """Open today's code unless the player has finished it."""
         now_ms = self._services.clock.now_ms()
         today = day_of(now_ms)
-        async with self._services.database.reading() as sql:
-            results = await list_results(sql, session.player)
+        results = await read_daily_results(self._services, session.player)
         if results and results[-1].day == today:
             return Refusal(Reason.DAILY_PLAYED, eta_ms=end_of_day_ms(today) - now_ms)
         return await open_daily(self._services, command)
 
     async def _read_place(self, room_id: RoomId) -> Place:
-        async with self._services.database.reading() as sql:
-            rooms = await get_rooms(sql, [room_id])
+        rooms = await read_rooms(self._services, [room_id])
         place = rooms[room_id].place
         self._places[room_id] = place
         return place
@@ -314,8 +304,7 @@ async def serve_local_page(
     services: Services, place: Place, account: Account, port: int
 ) -> AsyncIterator[str]:
     """Serve a room's page to a player of this machine, and give its address."""
-    async with services.database.transaction() as sql:
-        room = await lock_room_at(sql, place, services.ids.mint)
+    room = await register_room(services, place)
     page = Page(services, LocalAccess(room.id, account), key=secrets.token_bytes(32))
     stop = asyncio.Event()
     async with serve(f"127.0.0.1:{port}", page.app) as bound_port:

@@ -17,8 +17,8 @@ from bot.texts.names import clean_name
 from bot.web.page.access import page_link
 from engine.game.model import Account, Place
 from engine.ids import RoomId
+from engine.service.directory import read_rooms, register_room
 from engine.service.services import Services
-from engine.store.rooms import get_rooms, lock_room_at
 
 _LAUNCH_AGE_S: Final = 24 * 3600
 """Telegram's clients hand out data of an earlier launch."""
@@ -57,8 +57,7 @@ class TelegramAccess:
     async def _find_private_room(self, account: Account) -> RoomId:
         """Return the room of a player's chat with the bot. The chat has the account's number."""
         place = Place(account.account_ref, is_private=True)
-        async with self.services.database.transaction() as sql:
-            room = await lock_room_at(sql, place, self.services.ids.mint)
+        room = await register_room(self.services, place)
         return room.id
 
     async def may_enter(self, room_id: RoomId, account_ref: int) -> bool:
@@ -66,8 +65,7 @@ class TelegramAccess:
 
         Often Telegram can't say, because the bot is no admin there. Then the link is enough.
         """
-        async with self.services.database.reading() as sql:
-            rooms = await get_rooms(sql, [room_id])
+        rooms = await read_rooms(self.services, [room_id])
         room = rooms.get(room_id)
         if room is None:  # the link may be older than the database
             raise HTTPException(403, "page_bad_link")
