@@ -48,12 +48,12 @@ async def enqueue_messages(services: Services, messages: Sequence[OutgoingMessag
     """
     if not messages:
         return
-    hurried = {message.chat for message in messages if _goes_first(message.content)}
-    submissions = [Submission(message.chat, message.id, b"") for message in messages]
+    submissions = [
+        Submission(message.chat, message.id, b"", hurry=_goes_first(message.content))
+        for message in messages
+    ]
     try:
         await services.messages.enqueue_many(submissions)
-        for chat in hurried:
-            await services.messages.of(chat).hurry(chat)
     except (RedisError, OSError) as error:
         _log.warning("hand_over_failed", count=len(messages), error=describe_error(error))
 

@@ -23,8 +23,9 @@ def _long_parks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def _take_one(lanes: Lanes) -> Job:
-    while not (jobs := await lanes.claim(1, 60_000)):
-        await lanes.wait(60_000)
+    jobs = await lanes.claim(1, 60_000)
+    while not jobs:
+        jobs = await lanes.claim(1, 60_000, block=True)
     return jobs[0]
 
 
@@ -74,7 +75,7 @@ async def test_the_end_of_a_hold_wakes_a_worker(lanes: Lanes) -> None:
 
 async def test_a_hold_without_end_lets_workers_wait(lanes: Lanes) -> None:
     await lanes.hold(room(1), sys.maxsize)
-    await lanes.wait(50)  # the hold itself wakes one worker
+    assert await lanes.claim(1, 60_000) == []
     began_s = time.monotonic()
     await lanes.wait(50)
     assert time.monotonic() - began_s >= 0.05

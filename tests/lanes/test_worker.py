@@ -13,6 +13,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
+from redis import Redis as SyncRedis
 from redis.asyncio import Redis
 from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
@@ -21,7 +22,7 @@ from structlog.testing import capture_logs
 
 from engine.lanes import Job, Lanes, State, Submission, Worker, WorkerOptions
 from tests.lanes.naming import job, room
-from tests.lanes.state import travel
+from tests.lanes.state import BASE, travel
 from tests.servers.proxy import Proxy
 from tests.waiting import wait_until
 
@@ -51,6 +52,10 @@ async def _enqueue(lanes: Lanes, count: int) -> None:
     await lanes.enqueue_many(
         [Submission(room(number % 7), job(number), b"") for number in range(count)]
     )
+
+
+async def _handle_nothing(_: list[Job]) -> None:
+    pass
 
 
 async def _is_idle(lanes: Lanes) -> bool:
@@ -249,6 +254,46 @@ async def test_no_job_begins_after_the_stop(redis: Redis, lanes: Lanes) -> None:
     await lanes.enqueue_many([Submission(room(1), job(number), b"") for number in range(8)])
     await running
     assert handled == []
+    assert (await lanes.depth(room(1))).waiting == 8
+
+
+async def test_stop_during_a_wake_up_leaves_no_job_leased(
+    redis: Redis, redis_url: str, lanes: Lanes
+) -> None:
+    stop = asyncio.Event()
+    running = asyncio.create_task(Worker(lanes, _handle_nothing, OPTIONS).run(stop))
+    await lanes.pause_queue()
+    await _enqueue(lanes, 1)
+    await wait_until(lambda: _is_parked(redis), "the worker waits for jobs")
+    # A synchronous client keeps the worker from reading its claim's reply before the stop.
+    with SyncRedis.from_url(redis_url) as client:
+        client.hdel(f"{BASE}state", "paused")
+        client.rpush(f"{BASE}wake", 1)
+    stop.set()
+    await running
+    stats = await lanes.stats()
+    assert (stats.waiting, stats.in_flight) == (1, 0)
+
+
+async def test_job_on_an_idle_queue_costs_one_enqueue_claim_and_completion(
+    redis: Redis, lanes: Lanes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("engine.lanes.lanes._PARK_MS", 4_500)
+
+    async def wait_for_blocked_claim(_: list[Job]) -> None:
+        await wait_until(lambda: _is_parked(redis), "a task waits for jobs")
+
+    async def is_completed() -> bool:
+        return not await redis.exists(f"{BASE}jobs")
+
+    async with working(lanes, wait_for_blocked_claim):
+        await wait_for_blocked_claim([])
+        for _ in range(2):  # the first pass loads the scripts
+            await redis.config_resetstat()
+            await _enqueue(lanes, 1)
+            await wait_until(is_completed, "the job is completed")
+        stats = await redis.info("commandstats")
+    assert stats["cmdstat_evalsha"]["calls"] == 3
 
 
 async def test_a_job_that_kills_its_workers_takes_no_neighbour_with_it(

@@ -1,8 +1,12 @@
 #!lua flags=allow-oom
--- Ends the leases of jobs that are done, and deletes these jobs.
+-- Deletes finished jobs and frees their slots. Stale leases are ignored.
+--
+-- Arguments: leases
+-- Reply:     nil
+-- Writes:    jobs, active, gactive, state, ring, served, wake
 local leases, groups = end_leases(ARGV)
 if not leases[1] then return end
 local ids = {}
 for i, lease in ipairs(leases) do ids[i] = job_of(lease) end
 call('HDEL', base .. 'jobs', unpack(ids))
-return join_ring(groups)
+join_ring(groups)

@@ -1,5 +1,9 @@
 #!lua flags=no-writes
--- Returns how many jobs of each group in ARGV are waiting.
+-- Counts waiting jobs.
+--
+-- Arguments: groups
+-- Reply:     a count per group
+-- Writes:    nothing
 local counts = {}
 for i, group in ipairs(ARGV) do counts[i] = call('ZCARD', pending_key(group)) end
 return counts

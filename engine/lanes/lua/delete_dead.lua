@@ -1,5 +1,9 @@
 #!lua flags=allow-oom
--- Deletes the jobs in ARGV that are dead. Returns how many were dead.
+-- Deletes dead letters. Other jobs are ignored.
+--
+-- Arguments: job IDs
+-- Reply:     the number of deleted jobs
+-- Writes:    dead, jobs
 local deleted = 0
 for _, id in ipairs(ARGV) do
   local job = read_job(id)

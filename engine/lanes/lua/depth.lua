@@ -1,5 +1,9 @@
 #!lua flags=no-writes
--- Returns how many jobs of a group are waiting, scheduled and in flight.
+-- Counts the jobs of a group.
+--
+-- Arguments: group
+-- Reply:     { waiting, scheduled, in_flight }
+-- Writes:    nothing
 local group = ARGV[1]
 local waiting = call('ZCARD', pending_key(group))
 local scheduled = tonumber(call('ZSCORE', base .. 'gscheduled', group) or 0)

@@ -1,7 +1,10 @@
 #!lua flags=allow-oom
--- Moves the deadlines of the leases that are still valid. Returns their old deadlines, and nothing
--- for the others.
-local deadline = take_time(0) + ARGV[1]
+-- Renews leases.
+--
+-- Arguments: lease_us, then leases
+-- Reply:     per lease its previous deadline, or nil if it is stale
+-- Writes:    active, state
+local deadline = advance_clock(0) + ARGV[1]
 local leases = { unpack(ARGV, 2) }
 local deadlines = call('ZMSCORE', base .. 'active', unpack(leases))
 for i, lease in ipairs(leases) do

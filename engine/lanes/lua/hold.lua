@@ -1,8 +1,12 @@
 #!lua flags=allow-oom
--- Keeps a group's jobs from being claimed for a time. Replaces a hold that the group has.
+-- Blocks a group for a time. Replaces an earlier hold.
+--
+-- Arguments: group, hold_us
+-- Reply:     nil
+-- Writes:    held, state, ring, served, wake
 local group = ARGV[1]
 local hold_us = tonumber(ARGV[2])
-call('ZADD', base .. 'held', take_time(0) + hold_us, group)
+call('ZADD', base .. 'held', advance_clock(0) + hold_us, group)
 leave_ring(group)
--- A worker that parks looks again after a second. It must learn of a hold that ends before that.
-if hold_us < 1000000 then wake() end
+-- Idle workers claim once a second, which is too late for a shorter hold.
+if hold_us < 1000000 then wake_worker() end

@@ -1,9 +1,13 @@
 #!lua flags=allow-oom
--- Ends a group's hold, and lets the group be served next. If another group has waited for longer
--- than `patience_us`, all groups keep their turns.
+-- Ends a group's hold and moves it to the head of the ring. To prevent starvation, the order stays
+-- as it is once any group has waited longer than `patience_us`.
+--
+-- Arguments: group, patience_us
+-- Reply:     nil
+-- Writes:    held, state, ring, served, wake
 local group = ARGV[1]
 local patience_us = tonumber(ARGV[2])
-local now = take_time(0)
+local now = advance_clock(0)
 call('ZREM', base .. 'held', group)
 join_ring({ group }, now)
 local first = call('ZRANGE', base .. 'served', 0, 0, 'WITHSCORES')[2]

@@ -1,7 +1,11 @@
 #!lua flags=allow-oom
 -- Sets how many jobs of a group may be in flight.
+--
+-- Arguments: group, ceiling (empty for the queue's default)
+-- Reply:     nil
+-- Writes:    glimit, state, ring, served, wake
 local group = ARGV[1]
-local ceiling = tonumber(ARGV[2]) -- nil: the queue's default
+local ceiling = tonumber(ARGV[2])
 call('ZREM', base .. 'glimit', group)
 if ceiling then call('ZADD', base .. 'glimit', ceiling, group) end
 apply_ceiling(group)

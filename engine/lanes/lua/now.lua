@@ -1,3 +1,7 @@
 #!lua flags=allow-oom
--- Returns the queue's clock.
-return take_time(0)
+-- Reads the queue's clock.
+--
+-- Arguments: none
+-- Reply:     microseconds since the Unix epoch
+-- Writes:    state
+return advance_clock(0)

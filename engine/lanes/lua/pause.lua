@@ -1,7 +1,11 @@
 #!lua flags=allow-oom
--- Keeps a group's jobs from being claimed until it is resumed.
+-- Blocks a group until it is resumed.
+--
+-- Arguments: group
+-- Reply:     nil
+-- Writes:    paused, g:<group>:turns, state, ring, served
 local group = ARGV[1]
 if call('SADD', base .. 'paused', group) == 1 and call('EXISTS', turns_key(group)) == 1 then
-  call('HSET', turns_key(group), 'paused', take_time(0))
+  call('HSET', turns_key(group), 'paused', advance_clock(0))
 end
 leave_ring(group)

@@ -1,8 +1,11 @@
 #!lua flags=allow-oom
--- Ends the leases in ARGV. Their jobs never ran, so they return to their turns, and it is no
--- failure.
+-- Returns leased jobs to their original turns without counting a failure.
+--
+-- Arguments: leases; stale ones are ignored
+-- Reply:     nil
+-- Writes:    active, gactive, g:<group>:*, state, ring, served, wake
 local leases, groups = end_leases(ARGV)
 if not leases[1] then return end
-local now = take_time(0)
-for _, lease in ipairs(leases) do put_back(lease, now) end
+local now = advance_clock(0)
+for _, lease in ipairs(leases) do return_to_turn(lease, now) end
 join_ring(groups, now)

@@ -1,8 +1,12 @@
 #!lua flags=allow-oom
--- Ends a group's pause, but no hold. The time of the pause doesn't count for the group's pace.
+-- Ends a group's pause, but not its hold. The paused time is excluded from the group's pace.
+--
+-- Arguments: group
+-- Reply:     nil
+-- Writes:    paused, g:<group>:turns, state, ring, served, wake
 local group = ARGV[1]
 local key = turns_key(group)
-local now = take_time(0)
+local now = advance_clock(0)
 if call('SREM', base .. 'paused', group) == 1 then
   local pace = call('HMGET', key, 'first', 'since', 'paused')
   local since = pace[2] or pace[1]

@@ -1,7 +1,11 @@
 #!lua flags=allow-oom
--- Describes the groups in ARGV. Returns how long the group on the ring that was served longest ago
--- has waited, then a row for each group.
-local now = take_time(0)
+-- Reads the statistics of groups.
+--
+-- Arguments: groups
+-- Reply:     the longest wait of a group on the ring in microseconds, then per group { waiting,
+--            in_flight, ceiling, weight, oldest_us, is_paused, is_held }
+-- Writes:    state
+local now = advance_clock(0)
 local first = call('ZRANGE', base .. 'served', 0, 0, 'WITHSCORES')[2]
 local rows = { now - (first or now) }
 local default_ceiling = call('HGET', base .. 'state', 'ceiling') or 0 -- 0: nothing was claimed yet
@@ -10,9 +14,9 @@ local function read_score(key, group, default)
 end
 
 for _, group in ipairs(ARGV) do
-  local oldest = now -- of the first hundred: the oldest job is among them, or nearly as old
+  local oldest = now -- estimated from the first 100 jobs
   for _, entry in ipairs(call('ZRANGE', pending_key(group), 0, 99)) do
-    oldest = math.min(oldest, sub(entry, 1, 16))
+    oldest = math.min(oldest, pending_seq_of(entry))
   end
   rows[#rows + 1] = {
     call('ZCARD', pending_key(group)),

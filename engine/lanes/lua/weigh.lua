@@ -1,11 +1,16 @@
 #!lua flags=allow-oom
--- Returns the sum of the weights on the ring, or 0 if a claim would have nothing to do.
--- The first 100 groups stand for the rest of a longer ring, so the cost doesn't grow with it.
+-- Sums the weights on the ring. A ring of over 100 groups is sampled to keep the cost constant.
+--
+-- Arguments: none
+-- Reply:     { weight, wait_us }. The weight is 0 if a claim has nothing to do; see claim.lua for
+--            wait_us
+-- Writes:    state
 local sample = call('LRANGE', base .. 'ring', 0, 99)
 if #sample == 0 or call('HGET', base .. 'state', 'paused') then
-  -- Ask for a claim if a delay, a hold or a lease is over: only a claim ends them.
-  if read_wait_us() == 0 then return 1 end
-  return 0
+  local wait_us = read_wait_us(advance_clock(0))
+  -- Only a claim handles due jobs, expired holds and expired leases, so ask for one.
+  if wait_us == 0 then return { 1, 0 } end
+  return { 0, wait_us }
 end
 local weights = call('ZMSCORE', base .. 'gweight', unpack(sample))
 local sum = 0
@@ -13,4 +18,4 @@ for _, weight in ipairs(weights) do
   sum = sum + (weight or 1)
 end
 local ring_length = call('LLEN', base .. 'ring')
-return sum * ring_length / #sample
+return { sum * ring_length / #sample, 0 }

@@ -1,0 +1,7 @@
+#!lua flags=allow-oom
+-- Wakes the worker that has waited longest.
+--
+-- Arguments: none
+-- Reply:     nil
+-- Writes:    wake
+wake_worker()
