@@ -2,20 +2,20 @@
 
 from typing import Any, Final
 
-from redis.asyncio import Redis
 from rich import filesize
 
 from bot.texts.render import Writer
+from engine.lanes import RedisClient
 
 _LAST_BACKUP: Final = "{codemojex}:backup"
 
 
-async def record_backup(redis: Redis, size_bytes: int) -> None:
+async def record_backup(redis: RedisClient, size_bytes: int) -> None:
     now_s, _ = await redis.time()
     await redis.hset(_LAST_BACKUP, mapping={"made_ms": now_s * 1_000, "size_bytes": size_bytes})
 
 
-async def describe_last_backup(redis: Redis, now_ms: int) -> str:
+async def describe_last_backup(redis: RedisClient, now_ms: int) -> str:
     backup: Any = await redis.hgetall(_LAST_BACKUP)
     if not backup:
         return 'No backup yet. See "Back up and restore" in docs/operations.md.'

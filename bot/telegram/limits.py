@@ -18,10 +18,9 @@ from contextlib import suppress
 from typing import Final
 
 import structlog
-from redis.asyncio import Redis
-from redis.exceptions import RedisError
 
 from engine.game.model import Place
+from engine.lanes import REDIS_ERRORS, RedisClient
 
 _GROUP_INTERVAL_MS: Final = 5_000
 _GROUP_CALLS: Final = 8
@@ -98,7 +97,7 @@ _log = structlog.get_logger(__name__)
 class CallLimits:
     """``calls_per_second`` is 0 for a Bot API server without any limits."""
 
-    def __init__(self, redis: Redis, calls_per_second: int) -> None:
+    def __init__(self, redis: RedisClient, calls_per_second: int) -> None:
         self._redis = redis
         self._calls_per_second = calls_per_second
         self._reserve_call = redis.register_script(_RESERVE_CALL)
@@ -150,7 +149,7 @@ class CallLimits:
         """
         if not self._calls_per_second:
             return
-        with suppress(RedisError, OSError):
+        with suppress(*REDIS_ERRORS, OSError):
             await self._end_call([_name_key("recent")], [place.chat_ref])
 
     async def return_call(self, place: Place) -> None:

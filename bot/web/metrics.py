@@ -8,6 +8,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from bot.web.health import Health, find_fault
+from engine.lanes.clients import describe_primaries
 from engine.service.outbox import read_oldest_message_ms
 from engine.service.scored import read_scored_counts
 from engine.service.services import Services
@@ -42,8 +43,8 @@ async def answer_scrape(health: Health, _request: Request) -> Response:
     if health.webhook is not None:
         gauges.set("webhook_up", health.webhook.problem is None)
     redis_fault, _, database_fault, refusals = await asyncio.gather(
-        find_fault(services.redis.ping()),
-        find_fault(_read_queues(services, gauges)),  # a replica refuses this, and answers a ping
+        find_fault(describe_primaries(services.redis)),
+        find_fault(_read_queues(services, gauges)),  # a replica refuses this, and answers INFO
         find_fault(_read_outbox(services, gauges)),
         health.try_servers(),
     )

@@ -5,14 +5,14 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 import structlog
-from redis.exceptions import RedisError
 
 from engine.game.model import Source
 from engine.ids import RoomId
+from engine.lanes import REDIS_ERRORS
 from engine.service.services import Services, describe_error
 from engine.store.guesses import ListedGuess
 
-CHANGES: Final = "codemojex:changes"
+CHANGES: Final = "{codemojex}:changes"
 """The channel for changed rooms and scored guesses."""
 
 _log = structlog.get_logger(__name__)
@@ -26,5 +26,5 @@ async def publish_changed_rooms(
     """Name the rooms that changed, and send the scored guesses for which a page may wait."""
     try:
         await services.redis.publish(CHANGES, json.dumps([[*room_ids], scored or {}]))
-    except (RedisError, OSError) as error:
+    except (*REDIS_ERRORS, OSError) as error:
         _log.warning("publish_failed", rooms=len(room_ids), error=describe_error(error))

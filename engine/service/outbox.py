@@ -3,12 +3,11 @@
 from collections.abc import Sequence
 
 import structlog
-from redis.exceptions import RedisError
 
 from engine.game.messages import AdminAction, BoardUpdate, Message, RoundOver
 from engine.game.model import Room
 from engine.ids import MESSAGE, MessageId
-from engine.lanes import Submission
+from engine.lanes import REDIS_ERRORS, Submission
 from engine.service.services import Services, describe_error
 from engine.store.outbox import (
     OutgoingMessage,
@@ -54,7 +53,7 @@ async def enqueue_messages(services: Services, messages: Sequence[OutgoingMessag
     ]
     try:
         await services.messages.enqueue_many(submissions)
-    except (RedisError, OSError) as error:
+    except (*REDIS_ERRORS, OSError) as error:
         _log.warning("hand_over_failed", count=len(messages), error=describe_error(error))
 
 

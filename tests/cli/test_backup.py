@@ -10,7 +10,6 @@ from subprocess import Popen
 from typing import Final
 from zipfile import ZIP_DEFLATED, ZipFile
 
-from redis.asyncio import Redis
 from sqlalchemy import select
 
 from bot.alerts.backups import describe_last_backup
@@ -19,6 +18,7 @@ from bot.settings import load_settings
 from bot.valkey import EmbeddedValkey
 from engine.game.messages import BoardUpdate
 from engine.game.model import Account
+from engine.lanes import RedisClient
 from engine.service.scoring import score_guesses
 from engine.service.services import Outcome, Services
 from engine.store.tables import guesses
@@ -52,7 +52,7 @@ async def score_two(services: Services) -> None:
     await services.guesses.complete(jobs)
 
 
-async def delay_snapshots(redis: Redis) -> None:
+async def delay_snapshots(redis: RedisClient) -> None:
     """Let the server rewrite its file for a second: it does one such thing at a time."""
     await redis.config_set("rdb-key-save-delay", 5_000)
     await redis.bgrewriteaof()

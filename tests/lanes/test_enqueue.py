@@ -102,7 +102,7 @@ async def test_calls_of_one_tick_share_a_round_trip_and_each_has_its_own_answer(
     "name", ["", "*", "{x}", "a:b", "ROM0000000000\0", "rom00000000001", "R" * 10_000, None, b""]
 )
 async def test_names_that_could_break_out_are_refused_before_anything_is_sent(name: str) -> None:
-    lanes = Lanes(Redis(unix_socket_path="/nowhere"), "cm", job_kind="JOB")
+    lanes = Lanes(Redis.from_url("unix:///nowhere"), "cm", job_kind="JOB")
     with pytest.raises(BadId):
         await lanes.enqueue(name, job(1), b"")
     with pytest.raises(BadId):

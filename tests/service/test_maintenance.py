@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Callable
 
 import pytest
-from redis.asyncio import Redis
 from sqlalchemy import update
 
 from engine.game.model import Levers
+from engine.lanes import RedisClient
 from engine.service.maintenance import LEVERS_SYNCED, Maintenance
 from engine.service.operators import set_plan
 from engine.service.services import Services, repeat
@@ -42,7 +42,7 @@ async def test_the_heartbeat_renews_its_node_number_after_an_unknown_error(
     services: Services, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("engine.service.services._SYNC_S", 0.01)
-    redis: Redis = services.redis
+    redis: RedisClient = services.redis
     key = f"{{codemojex}}:node:{services.ids.node}"
     set_value = redis.set
     stop = asyncio.Event()

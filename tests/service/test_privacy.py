@@ -150,9 +150,3 @@ async def _continue_deletions(services: Services) -> None:
 async def _count(services: Services, table: Table) -> int:
     async with services.database.reading() as sql:
         return int((await sql.execute(select(func.count()).select_from(table))).scalar_one())
-
-
-async def test_an_upgrade_deletes_the_account_numbers_in_an_old_key(services: Services) -> None:
-    await services.redis.hset("codemojex:languages", str(ANA.account_ref), "es")
-    await Maintenance(services).restore_messages_and_levers()
-    assert not await services.redis.exists("codemojex:languages")

@@ -17,7 +17,6 @@ from typing import Annotated, Any, Final, Literal, TypeVar
 import structlog
 from cachetools import TTLCache
 from pydantic import BaseModel, Field, ValidationError
-from redis.exceptions import RedisError
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
@@ -39,6 +38,7 @@ from engine.game.messages import DailyOver, Reason, Refusal
 from engine.game.model import Account, Place, page_source
 from engine.game.rules import SIZES
 from engine.ids import RoomId, RoundId
+from engine.lanes import REDIS_ERRORS
 from engine.service import requests
 from engine.service.daily import open_daily, read_daily_over, read_daily_results
 from engine.service.directory import read_player, read_rooms, register_player, register_room
@@ -62,7 +62,7 @@ _MEMBERSHIP_S: Final = 180
 """How old the knowledge may be that a player is a member of the chat."""
 _SHOWN_DAYS: Final = 14
 """A fortnight of results fits beside each other on a small phone."""
-_OUTAGES: Final = (RedisError, *DATABASE_ERRORS, OSError)
+_OUTAGES: Final = (*REDIS_ERRORS, *DATABASE_ERRORS, OSError)
 _TELEGRAM_SCRIPT: Final = "https://telegram.org/js/telegram-web-app.js"
 _SCRIPT_ELEMENT: Final = f'<script id="telegram" src="{_TELEGRAM_SCRIPT}" async></script>'
 _HEADERS: Final = {
