@@ -23,6 +23,14 @@ async def migrate(url: str) -> None:
         pass
 
 
+async def test_migrate_without_settings_uses_the_database_of_up(
+    program_server: subprocess.Popen[str], tmp_path: Path
+) -> None:
+    done = await program.run(program_server, tmp_path, {}, "migrate")
+    assert done.code == 0
+    assert (tmp_path / ".data/telegram/codemojex.sqlite").exists()
+
+
 async def test_an_sqlite_without_returning_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
