@@ -27,7 +27,8 @@ from engine.service.scored import record_scored_counts
 from engine.service.services import Services
 from tests.fake_telegram import FakeTelegram
 from tests.installation import PORT, Installation
-from tests.page.browser import find_chromium, open_browser
+from tests.page.browser import open_browser
+from tests.servers.tools import Missing, provide_chromium
 
 _ROOMS: Final = [f"ROM{number:011}" for number in range(1, 10_001)]
 _LISTEN: Final = f"127.0.0.1:{PORT}"
@@ -52,8 +53,9 @@ _READ_TIMES: Final = """() => {
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
-    if find_chromium() is None:
-        print("console  skipped: install Chromium to measure the operators' page")
+    chromium = provide_chromium()
+    if isinstance(chromium, Missing):
+        print(f"console  skipped: {chromium}")
         return
     with open_installation(is_durable=False) as installation:
         yield from uvloop.run(_measure(installation, runs=5 if is_quick else 21))

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,6 +13,7 @@ import pytest
 import yaml
 
 from bot.alerts.rules import Alert
+from tests.servers.tools import provide_promtool, require
 
 ROOT: Final = Path(__file__).parents[2]
 PROMETHEUS: Final = ROOT / "deploy/prometheus"
@@ -26,11 +25,7 @@ DASHBOARD: Final = json.loads((ROOT / "deploy/grafana/codemojex.json").read_text
 
 
 def promtool(*arguments: str, folder: Path = PROMETHEUS) -> subprocess.CompletedProcess[str]:
-    """Run Prometheus' own tool. Skip the test if it is missing, except in CI, which installs it."""
-    program = shutil.which("promtool", path=f"{Path(sys.executable).parent}:{os.environ['PATH']}")
-    if program is None:
-        assert "CI" not in os.environ, ".ci/run takes promtool from Debian's package prometheus"
-        pytest.skip("promtool is missing; it comes with Prometheus")
+    program = require(provide_promtool())
     return subprocess.run(
         [program, *arguments], cwd=folder, check=False, capture_output=True, text=True
     )

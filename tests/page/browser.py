@@ -1,43 +1,37 @@
-"""A real browser without a window, where there is one."""
+"""Runs a headless browser."""
 
 from __future__ import annotations
 
 import asyncio
 import os
-import shutil
 import tempfile
 from collections.abc import AsyncIterator, Callable, Coroutine
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
+from unittest.mock import patch
 
-import pytest
 from playwright.async_api import Browser, BrowserContext, Page, async_playwright, expect
 
 from bot.logs import configure_logs
 from bot.runtime import redis_server, run_until_signal
 from bot.settings import Settings, load_settings
+from tests.servers.tools import provide_chromium, require
 
 SCREENS: Final = Path(__file__).parents[2] / "docs" / "screens"
 PHONE: Final[dict[str, Any]] = {"viewport": {"width": 390, "height": 844}, "has_touch": True}
 SMALL_PHONE: Final[dict[str, Any]] = {"viewport": {"width": 320, "height": 568}, "has_touch": True}
-_NAMES: Final = ("chromium", "chromium-browser", "google-chrome")
-
-
-def find_chromium() -> str | None:
-    return next(filter(None, map(shutil.which, _NAMES)), None)
 
 
 @asynccontextmanager
 async def open_browser() -> AsyncIterator[Browser]:
-    """Chromium, if it is installed. Else the test is skipped, but in CI it fails."""
-    path = find_chromium()
-    if path is None:
-        sentence = "no Chromium found; on Debian: apt-get install chromium fonts-noto-color-emoji"
-        pytest.fail(sentence) if os.environ.get("CI") else pytest.skip(sentence)
-    async with async_playwright() as playwright:
-        browser = await playwright.chromium.launch(executable_path=path)
+    chromium = require(provide_chromium())
+    async with AsyncExitStack() as stack:
+        # Playwright's driver needs the variables too, and passes them on to the browser.
+        with patch.dict(os.environ, chromium.environment):
+            playwright = await stack.enter_async_context(async_playwright())
+        browser = await playwright.chromium.launch(executable_path=chromium.path)
         try:
             yield browser
         finally:
