@@ -24,8 +24,7 @@ def retry_forever(
     """Build a policy that logs and retries transient errors, and raises all others.
 
     ``stop`` only cuts a wait short, so the retried function must return once it is set.
-    Concurrent tasks must not share a policy. The waits use "full jitter":
-    https://aws.amazon.com/blogs/architecture/exponential-backoff-and-jitter/
+    Concurrent tasks must not share a policy.
     """
 
     async def sleep(seconds: float) -> None:
@@ -39,10 +38,18 @@ def retry_forever(
 
     return AsyncRetrying(
         retry=retry_if_exception(is_transient),
-        wait=wait_random_exponential(multiplier=0.1, min=0.05, max=max_backoff_s),
+        wait=build_backoff(max_backoff_s),
         sleep=sleep,
         before_sleep=log_failure,
     )
+
+
+def build_backoff(max_backoff_s: float = MAX_BACKOFF_S) -> wait_random_exponential:
+    """Build exponential waits with "full jitter".
+
+    https://aws.amazon.com/blogs/architecture/exponential-backoff-and-jitter/
+    """
+    return wait_random_exponential(multiplier=0.1, min=0.05, max=max_backoff_s)
 
 
 async def is_set_within(event: asyncio.Event, seconds: float) -> bool:

@@ -11,7 +11,7 @@ from typing import Final
 from telegram import Bot
 
 from bot.signing import sign
-from bot.telegram.keyboards import TODAY, link_start
+from bot.telegram.links import TODAY, link_start
 from bot.telegram.members import has_left
 from engine.game.days import day_of
 from engine.game.messages import Reason, Refusal

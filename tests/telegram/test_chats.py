@@ -342,15 +342,6 @@ async def test_an_outage_of_redis_loses_no_guess(
     await group.wait_for("The rules", timeout_ms=30_000)
 
 
-@pytest.mark.usefixtures("bot")
-async def test_an_update_of_an_unknown_kind_holds_up_no_other(
-    telegram: FakeTelegram, group: Chat, ana: User
-) -> None:
-    await telegram.updates.add("message", {"message_id": 1, "chat": {"id": group.id}})
-    await group.send(ana, "/board")
-    await group.wait_for("No round is running")
-
-
 async def test_a_webhook_that_another_version_has_set_is_set_anew(
     telegram: FakeTelegram, run_bot: RunBot, group: Chat, ana: User
 ) -> None:

@@ -15,8 +15,8 @@ from init_data_py import sign
 from playwright.async_api import Route
 
 from bot.settings import Settings
+from bot.telegram.links import page_link
 from bot.web.page import app
-from bot.web.page.access import page_link
 from engine.ids import RoomId
 from tests.fake_telegram import Chat, FakeTelegram, User
 from tests.page.browser import PHONE, Player, open_browser

@@ -11,10 +11,9 @@ from telegram import Bot, InlineQueryResultArticle, InputTextMessageContent
 from telegram.error import TelegramError
 
 from bot.signing import is_signed
-from bot.telegram.keyboards import TODAY, link_start
+from bot.telegram.links import TODAY, link_start, page_link
 from bot.telegram.members import has_left
 from bot.texts.names import clean_name
-from bot.web.page.access import page_link
 from engine.game.model import Account, Place
 from engine.ids import RoomId
 from engine.service.directory import read_rooms, register_room

@@ -1,0 +1,19 @@
+"""Deep links into the bot: https://core.telegram.org/bots/features#deep-linking."""
+
+from typing import Final
+
+from bot.signing import sign
+from engine.ids import RoomId
+
+TODAY: Final = "today"
+"""Opens the daily, as a command and as the parameter of /start."""
+
+
+def link_start(username: str, parameter: str) -> str:
+    """Return a link that sends ``/start PARAMETER`` in the private chat with the bot."""
+    return f"https://t.me/{username}?start={parameter}"
+
+
+def page_link(username: str, key: bytes, room: RoomId) -> str:
+    """Return a signed link that opens a room in the Mini App."""
+    return f"https://t.me/{username}?startapp={room}-{sign(key, 'room', room)}"

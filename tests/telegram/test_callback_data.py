@@ -1,0 +1,35 @@
+"""Buttons stay in chats, so their callback data must keep its format."""
+
+import pytest
+
+from bot.telegram import callback_data
+from engine.ids import ROOM, ROUND, RoomId, RoundId
+
+ROUND_ID = RoundId(f"{ROUND}0KHTOWnGLuC")
+ROOM_ID = RoomId(f"{ROOM}0KHTOWnGLuC")
+
+
+@pytest.mark.parametrize(
+    ("action", "data"),
+    [
+        (callback_data.AddEmoji(ROUND_ID, 0), "t0KHTOWnGLuC:0"),
+        (callback_data.AddEmoji(ROUND_ID, 15), "t0KHTOWnGLuC:15"),
+        (callback_data.EraseEmoji(ROUND_ID), "e0KHTOWnGLuC"),
+        (callback_data.SubmitGuess(ROUND_ID), "g0KHTOWnGLuC"),
+        (callback_data.ShowOwnGuesses(ROUND_ID), "m0KHTOWnGLuC"),
+        (callback_data.ShowSeal(ROUND_ID), "s0KHTOWnGLuC"),
+        (callback_data.RunCommand(ROOM_ID, "/newgame easy"), "r0KHTOWnGLuC/newgame easy"),
+        (callback_data.RunCommand(None, "/rules"), "/rules"),
+    ],
+)
+def test_round_trip(action: callback_data.Action, data: str) -> None:
+    assert callback_data.encode(action) == data
+    assert callback_data.decode(data) == action
+
+
+@pytest.mark.parametrize(
+    "data",
+    ["", "g", "x0KHTOWnGLuC", "t0KHTOWnGLuC", "t0KHTOWnGLuC:-1", "e0KHTOWnGLuC:1", "r0/rules"],
+)
+def test_unknown_data_is_rejected(data: str) -> None:
+    assert callback_data.decode(data) is None
