@@ -5,7 +5,7 @@ writes nothing, since a guess's row is unique by its job and by its source.
 """
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 import structlog
@@ -13,9 +13,8 @@ import structlog
 from engine.game.messages import (
     Answer,
     BoardUpdate,
-    DailyOver,
     GuessOutcome,
-    RoundOver,
+    Message,
     ScoredGuess,
 )
 from engine.game.model import (
@@ -37,9 +36,15 @@ from engine.service.hints import give_hints
 from engine.service.outbox import create_message, enqueue_messages
 from engine.service.rounds import end_round
 from engine.service.services import Services
-from engine.store.daily import find_written
-from engine.store.guesses import Attempt, GuessRecord, ListedGuess, add_guesses, find_known_attempts
-from engine.store.outbox import OutgoingMessage, add_messages
+from engine.store.guesses import (
+    Attempt,
+    GuessKeys,
+    GuessRecord,
+    ListedGuess,
+    add_guesses,
+    find_known_guesses,
+)
+from engine.store.outbox import OutgoingMessage, add_messages, build_outbox_rows
 from engine.store.rounds import LockedRound, UnreadableRoundError, lock_rounds
 from engine.store.statements import Connection
 
@@ -91,23 +96,16 @@ async def _score_readable(
     answer_press: AnswerPress | None,
 ) -> None:
     guesses = [GuessPayload.decode(job.payload) for job in jobs]
+    keys = GuessKeys(
+        jobs={JobId(job.id) for job in jobs},
+        sources={guess.source for guess in guesses},
+        attempts={Attempt(guess.round, guess.codes) for guess in guesses},
+    )
     async with services.database.transaction() as sql:
         rounds = await lock_rounds(sql, {guess.round for guess in guesses})
-        known = await find_known_attempts(sql, [Attempt(it.round, it.codes) for it in guesses])
-        written = await _find_written_dailies(sql, guesses, rounds)
-        scored = judge_guesses(jobs, guesses, rounds, known, written)
-        new_jobs = await add_guesses(sql, [each.record for each in scored])
-        scored = [each for each in scored if each.record.job in new_jobs]
-        endings = await _end_rounds(services, sql, scored)
-        new_guesses: Counter[RoundId] = Counter()
-        for each in scored:
-            if not is_probe(each.record.codes):
-                new_guesses[each.round.id] += 1
-        hints = await give_hints(services, sql, rounds.values(), new_guesses)
-        messages = _build_answers(scored, endings)
-        messages += _build_board_updates(services, scored)
-        messages += hints
-        await add_messages(sql, messages, services.clock.now_ms())
+        known = await find_known_guesses(sql, keys)
+        scored = judge_guesses(jobs, guesses, rounds, known)
+        messages = await _save_batch(services, sql, rounds.values(), scored)
     for each in scored:
         press = press_of(each.record.source)
         if press is not None and answer_press is not None:
@@ -118,15 +116,28 @@ async def _score_readable(
     await enqueue_messages(services, messages)
 
 
-async def _find_written_dailies(
-    sql: Connection, guesses: Iterable[GuessPayload], rounds: Mapping[RoundId, LockedRound]
-) -> set[Source]:
-    """Find the guesses of codes of the day that a killed worker has written.
+async def _save_batch(
+    services: Services,
+    sql: Connection,
+    rounds: Iterable[LockedRound],
+    scored: Sequence[JudgedGuess],
+) -> list[OutgoingMessage]:
+    """Store guesses with all their effects. Return the new messages in the order of sending."""
+    now_ms = services.clock.now_ms()
+    records = [each.record for each in scored]
+    answers = _build_answers(scored)
+    boards = _build_board_updates(services, scored)
+    await add_guesses(sql, records, build_outbox_rows([*answers.values(), *boards], now_ms))
 
-    Their rounds already count them, and must not count them again towards the limit.
-    """
-    dailies = {round_id for round_id, locked in rounds.items() if locked.round.day is not None}
-    return await find_written(sql, [guess.source for guess in guesses if guess.round in dailies])
+    # Endings and hints are rare, and read the guesses that were just stored.
+    endings = await _end_rounds(services, sql, scored)
+    new_guesses = Counter(record.round for record in records if not is_probe(record.codes))
+    hints = await give_hints(services, sql, rounds, new_guesses)
+    await add_messages(sql, [*endings.values(), *hints], now_ms)
+
+    replies = answers | endings
+    in_order = [replies[record.job] for record in records if record.job in replies]
+    return in_order + boards + hints
 
 
 @dataclass(slots=True)
@@ -160,12 +171,11 @@ def judge_guesses(
     jobs: Sequence[Job],
     guesses: Sequence[GuessPayload],
     rounds: Mapping[RoundId, LockedRound],
-    known: Collection[Attempt],
-    written: Collection[Source] = (),
+    known: GuessKeys,
 ) -> list[JudgedGuess]:
     """Give guesses their points and outcomes, in order.
 
-    Guesses of deleted rounds and ``written`` guesses are left out.
+    Guesses of deleted rounds and duplicates are left out.
     """
     progress = {}
     for round_id, locked in rounds.items():
@@ -173,13 +183,16 @@ def judge_guesses(
         progress[round_id] = _Progress(
             round_, round_.best_points, round_.guess_count, round_.is_decided, tried=set()
         )
-    for attempt in known:
-        progress[attempt.round].tried.add(attempt.codes)
+    for attempt in known.attempts:
+        if attempt.round in progress:
+            progress[attempt.round].tried.add(attempt.codes)
+    sources = set(known.sources)
     scored = []
     for job, guess in zip(jobs, guesses, strict=True):
         if guess.round not in rounds:
             _log.warning("guess_without_round", job=job.id, room=job.group, round=guess.round)
-        elif guess.source not in written:
+        elif guess.source not in sources and job.id not in known.jobs:
+            sources.add(guess.source)
             room = rounds[guess.round].room
             scored.append(_judge_guess(job, guess, room, progress[guess.round]))
     return scored
@@ -212,42 +225,42 @@ def _judge_guess(job: Job, guess: GuessPayload, room: Room, progress: _Progress)
 
 async def _end_rounds(
     services: Services, sql: Connection, scored: Iterable[JudgedGuess]
-) -> dict[JobId, RoundOver | DailyOver]:
+) -> dict[JobId, OutgoingMessage]:
     """End rounds after their last guesses; returns the messages about it by the guesses' jobs."""
-    endings: dict[JobId, RoundOver | DailyOver] = {}
+    endings = {}
     for each in scored:
         if not each.ends_round:
             continue
-        job = each.record.job
+        ending: Message
         player = each.record.player
         if each.round.day is not None:
             is_solved = each.answer.outcome == "right"
-            endings[job] = await finish_daily(
-                services, sql, each.round, player, is_solved=is_solved
-            )
+            ending = await finish_daily(services, sql, each.round, player, is_solved=is_solved)
         else:
             name = each.answer.guess.name
-            endings[job] = await end_round(
+            ending = await end_round(
                 services, sql, each.round, "cracked", winner=player, winner_name=name
             )
+        endings[each.record.job] = _build_reply(each, ending)
     return endings
 
 
-def _build_answers(
-    scored: Iterable[JudgedGuess], endings: Mapping[JobId, RoundOver | DailyOver]
-) -> list[OutgoingMessage]:
-    """Answer guesses in their chats. Taps and guesses on the page are posted only if they lead."""
-    messages = []
+def _build_answers(scored: Iterable[JudgedGuess]) -> dict[JobId, OutgoingMessage]:
+    """Answer guesses that end no round. Taps and Mini App guesses are posted only if they lead."""
+    answers = {}
     for each in scored:
-        is_news = each.answer.outcome == "best" or each.ends_round
-        if is_shown_outside_chat(each.record.source) and not is_news:
+        if each.ends_round:
             continue
-        room = each.room
-        id_ = MessageId(rebrand(each.record.job, MESSAGE))
-        content = endings.get(each.record.job, each.answer)
-        reply_to = message_id_of(each.record.source, room.chat_ref)
-        messages.append(OutgoingMessage(id_, room.chat, room.thread, content, reply_to))
-    return messages
+        if each.answer.outcome == "best" or not is_shown_outside_chat(each.record.source):
+            answers[each.record.job] = _build_reply(each, each.answer)
+    return answers
+
+
+def _build_reply(guess: JudgedGuess, content: Message) -> OutgoingMessage:
+    room = guess.room
+    id_ = MessageId(rebrand(guess.record.job, MESSAGE))
+    reply_to = message_id_of(guess.record.source, room.chat_ref)
+    return OutgoingMessage(id_, room.chat, room.thread, content, reply_to)
 
 
 def _build_board_updates(

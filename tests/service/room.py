@@ -17,7 +17,7 @@ from engine.service.scoring import score_guesses
 from engine.service.services import Outcome, Services
 from engine.service.views import Board, read_board
 from engine.store.history import Operator
-from engine.store.outbox import OutgoingMessage, get_messages
+from engine.store.outbox import OutgoingMessage, find_delivery
 from engine.store.rooms import find_rooms
 from engine.store.rounds import find_open_rounds, newest_round
 from engine.store.tables import outbox
@@ -131,7 +131,8 @@ async def unsent(services: Services) -> list[OutgoingMessage]:
             .scalars()
             .all()
         )
-        return await get_messages(sql, ids)
+        delivery = await find_delivery(sql, ids)
+    return delivery.unsent if delivery else []
 
 
 def contents(messages: Sequence[OutgoingMessage]) -> list[Message]:

@@ -16,9 +16,9 @@ from engine.store.database import Database
 from engine.store.guesses import (
     GuessRecord,
     add_guesses,
+    find_best_and_newest,
     find_best_guesses,
     find_best_players,
-    find_newest_guess,
 )
 from engine.store.players import save_player
 from engine.store.rooms import lock_room_at
@@ -52,8 +52,7 @@ async def test_a_flooded_round_has_its_board_and_its_reveal_within_milliseconds(
         seconds = []
         for _ in range(5):
             started_s = time.perf_counter()
-            await find_best_guesses(sql, round_, 5)
-            await find_newest_guess(sql, round_)
+            await find_best_and_newest(sql, round_, 5)
             await find_best_players(sql, round_.id, 10)
             seconds.append(time.perf_counter() - started_s)
         flooder_s = await _time_own_best(sql, round_, players[0])
