@@ -1,4 +1,4 @@
-"""Lets chats play on a cluster while a slot moves or a primary fails, and measures their waits."""
+"""Lets chats play while a slot moves or a primary fails, and measures their waits."""
 
 from __future__ import annotations
 
@@ -19,14 +19,12 @@ from bot.settings import Settings, load_settings
 from engine.store.tables import guesses
 from tests.fake_telegram import FakeTelegram
 from tests.installation import PORT, Installation
-from tests.servers.cluster import Cluster
 from tests.telegram.guessing import open_database, read_round, start_round
 from tests.waiting import wait_until
 
 _CHATS: Final = 24
 _PATIENCE_MS: Final = 60_000
 _SETTINGS: Final = {
-    "CODEMOJEX_PARTITIONS": "8",
     "CODEMOJEX_REDIS_REPLICAS": "1",
     "CODEMOJEX_CALLS_PER_SECOND": "0",
     "CODEMOJEX_LISTEN": f"127.0.0.1:{PORT}",
@@ -35,30 +33,30 @@ _SETTINGS: Final = {
 
 
 @asynccontextmanager
-async def open_drill(home: Path) -> AsyncIterator[Drill]:
-    """Start three primaries with two replicas each, a bot and two workers, and open the rounds."""
-    with Cluster(home, replicas=2) as cluster, Installation(home, is_durable=False) as installation:
+async def open_drill(home: Path, redis_url: str, *, partitions: int) -> AsyncIterator[Drill]:
+    """Start a bot and two workers, and open the rounds."""
+    variables = _SETTINGS | {"REDIS_URL": redis_url, "CODEMOJEX_PARTITIONS": str(partitions)}
+    with Installation(home, is_durable=False) as installation:
         async with FakeTelegram(is_unlimited=True) as telegram:
-            installation.configure(telegram.url, telegram.token, REDIS_URL=cluster.url, **_SETTINGS)
+            installation.configure(telegram.url, telegram.token, **variables)
             names = ("bot", "worker 1", "worker 2")
             await asyncio.gather(*(asyncio.to_thread(installation.start, name) for name in names))
             database = {"database_url": SecretStr(installation.database_url)}
             settings = load_settings().model_copy(update=database)
             players = [_Player(telegram, number) for number in range(_CHATS)]
             await asyncio.gather(*(player.open_round(settings) for player in players))
-            yield Drill(cluster, settings, players)
+            yield Drill(settings, players)
             await asyncio.to_thread(installation.stop)
             telegram.assert_clean()
 
 
 class Drill:
-    def __init__(self, cluster: Cluster, settings: Settings, players: list[_Player]) -> None:
-        self.cluster = cluster
+    def __init__(self, settings: Settings, players: list[_Player]) -> None:
         self._settings = settings
         self._players = players
 
-    async def play_through(self, trouble: Callable[[str], None], tag: str) -> float:
-        """Cause trouble for a hash tag while all chats guess. Returns the longest wait in seconds.
+    async def play_through(self, trouble: Callable[[], None]) -> float:
+        """Cause trouble while all chats guess. Returns the longest wait in seconds.
 
         Fails unless each guess was answered, and counted once.
         """
@@ -66,7 +64,7 @@ class Drill:
         async with asyncio.TaskGroup() as group:
             playing = [group.create_task(player.play(stop)) for player in self._players]
             await self._wait_for_answers()
-            await asyncio.to_thread(trouble, tag)
+            await asyncio.to_thread(trouble)
             await self._wait_for_answers()
             stop.set()
         await self._check_counts()

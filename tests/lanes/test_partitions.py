@@ -7,13 +7,16 @@ import itertools
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable
 from contextlib import aclosing
+from pathlib import Path
 
 import pytest
 from redis.asyncio import Redis
 
+from bot.runtime import open_redis
 from engine.ids import ROOM, IdMinter
-from engine.lanes import Job, Lanes, Partitions, Submission
+from engine.lanes import REDIS_ERRORS, Job, Lanes, Partitions, Submission
 from tests.lanes.naming import job, room
+from tests.servers.proxy import Proxy
 from tests.waiting import wait_until
 
 
@@ -108,3 +111,30 @@ async def test_stats_add_up_and_name_the_deepest_groups_of_all(partitions: Parti
     stats = await partitions.stats(3, [room(1), room(99)])
     assert (stats.waiting, stats.groups) == (36, 8)
     assert [group.waiting for group in stats.deepest] == [8, 7, 6, 1, 0]
+
+
+async def test_a_completion_is_sent_when_its_partition_returns(
+    redis: Redis, redis_url: str
+) -> None:
+    async with (
+        Proxy(Path(redis_url.removeprefix("unix://"))) as proxy,
+        open_redis(f"redis://127.0.0.1:{proxy.port}") as remote,
+    ):
+        flaky = Lanes(remote, "cm.0", job_kind="JOB", ceiling=1)
+        healthy = Lanes(redis, "cm.1", job_kind="JOB")
+        async with aclosing(Partitions([flaky, healthy])) as partitions:
+            await partitions.enqueue_many(make_jobs(find_rooms(partitions, 0, 1) * 2))
+            first = await partitions.claim(1, 60_000)
+            proxy.refuse()
+            assert await partitions.claim(1, 60_000, completed=first) == []
+            await proxy.listen()
+            await wait_until(lambda: partitions.claim(1, 60_000), "the second job is claimed")
+
+
+async def test_a_claim_fails_while_no_partition_is_available() -> None:
+    redis = Redis.from_url("unix:///nowhere")
+    queues = [Lanes(redis, name, job_kind="JOB") for name in ("cm.0", "cm.1")]
+    async with aclosing(Partitions(queues)) as partitions:
+        assert await partitions.claim(1, 60_000) == []
+        with pytest.raises(REDIS_ERRORS, match="no partition"):
+            await partitions.claim(1, 60_000)

@@ -24,6 +24,7 @@ _OPTIONS: Final = {
     "appendfsync": "no",
     "cluster-enabled": "yes",
     "cluster-node-timeout": "2000",  # as docs/cluster.md advises
+    "cluster-require-full-coverage": "no",
     "cluster-allow-replica-migration": "no",
     "repl-diskless-sync-delay": "0",
 }
