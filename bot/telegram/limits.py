@@ -170,7 +170,7 @@ class CallLimits:
             return
         await self._redis.set(_name_key(f"pause:{place.chat_ref}"), "", px=pause_ms)
         refused = _name_key("refused")
-        async with self._redis.pipeline() as transaction:
+        async with self._redis.pipeline(transaction=True) as transaction:
             transaction.sadd(refused, place.chat_ref)
             transaction.pexpire(refused, 1_000, nx=True)
             transaction.scard(refused)

@@ -14,6 +14,7 @@ from bot.valkey import EmbeddedValkey
 from tests.cli import program
 from tests.fake_telegram import FakeTelegram, Fault
 from tests.servers.cluster import Cluster
+from tests.servers.sentinel import run_sentinels
 from tests.telegram.conftest import RunBot
 
 FindProblems = Callable[..., Awaitable[str]]
@@ -109,3 +110,13 @@ async def test_a_problem_of_a_cluster_names_its_node(
     assert f"at 127.0.0.1:{port} refuses to write" in problems
     assert f"at 127.0.0.1:{port} loses guesses" in problems
     assert problems.count("loses guesses") == 3
+
+
+@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+async def test_the_primary_is_checked_through_sentinel(
+    find_problems: FindProblems, tmp_path: Path
+) -> None:
+    async with run_sentinels(tmp_path) as sentinels:
+        problems = await find_problems(REDIS_URL=sentinels.url, CODEMOJEX_REDIS_REPLICAS="3")
+    assert "set appendfsync always" in problems
+    assert "Redis has 2 replicas" in problems

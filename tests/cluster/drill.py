@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+import httpx
 from pydantic import SecretStr
 from sqlalchemy import select
 
@@ -46,8 +47,15 @@ async def open_drill(home: Path, redis_url: str, *, partitions: int) -> AsyncIte
             players = [_Player(telegram, number) for number in range(_CHATS)]
             await asyncio.gather(*(player.open_round(settings) for player in players))
             yield Drill(settings, players)
+            await wait_until(_is_ready, "the bot reports that it is ready", poll_ms=100)
             await asyncio.to_thread(installation.stop)
             telegram.assert_clean()
+
+
+async def _is_ready() -> bool:
+    async with httpx.AsyncClient(trust_env=False) as client:
+        response = await client.get(f"http://127.0.0.1:{PORT}/health/ready")
+    return response.is_success
 
 
 class Drill:
