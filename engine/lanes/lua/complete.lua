@@ -1,10 +1,10 @@
 #!lua flags=allow-oom
 -- Deletes finished jobs and frees their slots. Stale leases are ignored.
 --
--- Arguments: leases
+-- Arguments: leases, as one JSON array, because redis-py encodes each argument in Python
 -- Reply:     nil
 -- Writes:    jobs, active, gactive, state, ring, served, wake
-local leases, groups = end_leases(ARGV)
+local leases, groups = end_leases(cjson.decode(ARGV[1]))
 if not leases[1] then return end
 local ids = {}
 for i, lease in ipairs(leases) do ids[i] = job_of(lease) end
