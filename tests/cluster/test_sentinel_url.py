@@ -39,6 +39,7 @@ def test_a_malformed_url_is_rejected(url: str, monkeypatch: pytest.MonkeyPatch) 
 async def test_errors_name_the_wrong_part_of_the_url(tmp_path: Path) -> None:
     async with run_sentinels(tmp_path) as servers:
         advice_by_url = {
+            "redis+sentinel://127.0.0.1:1/game": "^[^<]*connecting to 127.0.0.1:1",
             servers.url.replace("/game", "/other"): "compare the name",
             servers.url.replace("nodes", "wrong"): "write its password",
             servers.url.partition("?")[0]: "sentinel_password=",
