@@ -1,6 +1,6 @@
-"""The rules of the lanes in plain Python, one job at a time and without a thought for speed.
+"""A reference model of the queue in plain Python: one job at a time, not optimized.
 
-It gets the queue's time at each verb, and when failed jobs are due (which is random).
+The caller passes in the server's time and its random retry times.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from engine.lanes import Admission, Job, Settlement, Submission
 from tests.lanes.state import State
 
-AT_ONCE = 64
+MAX_DUE_ENTRIES = 64
 """Due jobs, ended holds and expired leases that a claim deals with, of each kind."""
 
 
@@ -28,7 +28,7 @@ class Model:
         self.failures = 0
         self.is_paused = False
         self.due: dict[str, float] = {}
-        """When failed jobs are due, by entry; the server says so."""
+        """When failed jobs are due, by entry, as read from the server."""
 
     def enqueue(self, submissions: Sequence[Submission], first_seq: int) -> list[Admission]:
         admissions, groups = [], []
@@ -68,7 +68,7 @@ class Model:
 
     def claim(self, count: int, lease_ms: int, now: int, *, one_group: bool) -> list[str]:
         state = self.state
-        self._tend(now)
+        self._process_due_entries(now)
         if self.is_paused or not state.ring:
             return []
         if self._visit and self._visit[0] != state.ring[0]:
@@ -77,14 +77,14 @@ class Model:
         while state.ring and len(taken) < count:
             group = state.ring[0]
             _, credit = self._visit or (group, int(state.gweight.get(group, 1)))
-            most = min(count, len(state.pending[group])) if one_group else 1
-            for _ in range(most):
+            job_count = min(count, len(state.pending[group])) if one_group else 1
+            for _ in range(job_count):
                 turn, entry = state.pending[group].pop(0)
                 taken.append(entry[16:])
                 state.active[f"{group}{entry[16:]}{now}{turn:.0f}"] = now + lease_ms * 1000
             state.served[group] = now
             self._visit = None if one_group or credit == 1 else (group, credit - 1)
-            if not state.pending[group] or self._room(group) <= 0:
+            if not state.pending[group] or self._count_free_slots(group) <= 0:
                 self._leave(group)
                 self._visit = None
             elif not self._visit:
@@ -94,27 +94,27 @@ class Model:
                 break
         return taken
 
-    def _tend(self, now: int) -> None:
-        """What time has brought."""
+    def _process_due_entries(self, now: int) -> None:
+        """Promote due jobs, end expired holds and reap expired leases."""
         state = self.state
-        for entry in _passed(state.schedule, now):
+        for entry in _find_due(state.schedule, now):
             del state.schedule[entry]
             self._append(entry[14:], now)
             self._join([entry[:14]], now)
-        over = _passed(state.held, now)
+        over = _find_due(state.held, now)
         for group in over:
             del state.held[group]
         self._join(over, now)
-        lapsed = _passed(state.active, now)
-        self.expirations += len(lapsed)
-        for lease in lapsed:
+        expired = _find_due(state.active, now)
+        self.expirations += len(expired)
+        for lease in expired:
             del state.active[lease]
-        for lease in lapsed:
+        for lease in expired:
             if self._max_attempts:
                 self._fail(lease[:14] + lease[14:28], "its lease expired", now)
             else:
-                self._put_back(lease, now)
-        self._join([lease[:14] for lease in lapsed], now)
+                self._return_to_turn(lease, now)
+        self._join([lease[:14] for lease in expired], now)
 
     def complete(self, jobs: Iterable[Job], now: int) -> None:
         groups = []
@@ -126,7 +126,7 @@ class Model:
     def release(self, jobs: Iterable[Job], now: int) -> None:
         released = self._end(jobs)
         for job in released:
-            self._put_back(job.lease, now)
+            self._return_to_turn(job.lease, now)
         self._join([job.group for job in released], now)
 
     def retry(self, job: Job, error: str, delay_ms: int | None, now: int) -> Settlement:
@@ -144,7 +144,7 @@ class Model:
 
     def limit(self, group: str, ceiling: int | None, now: int) -> None:
         _set(self.state.glimit, group, ceiling)
-        if self._room(group) > 0:
+        if self._count_free_slots(group) > 0:
             self._join([group], now)
         else:
             self._leave(group)
@@ -217,8 +217,8 @@ class Model:
         for job_id in wanted:
             self._delete(job_id)
         self._leave_if_idle(group)
-        for levers in (self.state.glimit, self.state.gweight, self.state.gcap, self.state.held):
-            levers.pop(group, None)
+        for limits in (self.state.glimit, self.state.gweight, self.state.gcap, self.state.held):
+            limits.pop(group, None)
         self.state.paused.discard(group)
         return len(wanted)
 
@@ -234,7 +234,7 @@ class Model:
         return redriven
 
     def _turn(self, group: str, now: int) -> int:
-        """The turn that the group is at."""
+        """Return the group's current turn."""
         if not self.state.pending.get(group):
             return now
         return int(max(self.state.pending[group][0][0], self.state.turns[group].get("at", 0)))
@@ -249,7 +249,7 @@ class Model:
         turns[lane] = max(self._turn(group, now), turns.get(lane, 0) + 1)
         self._wait(group, turns[lane], record[28:44] + job_id)
 
-    def _put_back(self, lease: str, now: int) -> None:
+    def _return_to_turn(self, lease: str, now: int) -> None:
         """Let a job wait in its own turn again."""
         record, turn = self.state.jobs[lease[14:28]], int(lease[44:])
         group, lane = record[:14], record[14:28]
@@ -282,7 +282,7 @@ class Model:
         return False
 
     def _end(self, jobs: Iterable[Job]) -> list[Job]:
-        """End those leases that live."""
+        """End the valid leases and return their jobs."""
         return [job for job in dict.fromkeys(jobs) if self.state.active.pop(job.lease, None)]
 
     def _delete(self, job_id: str) -> None:
@@ -302,15 +302,17 @@ class Model:
             for entry in [entry for entry in entries if entry[14:28] == job_id]:
                 del entries[entry]
 
-    def _room(self, group: str) -> float:
+    def _count_free_slots(self, group: str) -> float:
         in_flight = sum(lease.startswith(group) for lease in self.state.active)
         return self.state.glimit.get(group, self._ceiling) - in_flight
 
     def _join(self, groups: Iterable[str], now: int) -> None:
         state = self.state
         for group in groups:
-            is_barred = group in state.paused or group in state.held or self._room(group) <= 0
-            if state.pending.get(group) and group not in state.ring and not is_barred:
+            is_blocked = (
+                group in state.paused or group in state.held or self._count_free_slots(group) <= 0
+            )
+            if state.pending.get(group) and group not in state.ring and not is_blocked:
                 state.ring.append(group)
                 state.served[group] = now
 
@@ -330,20 +332,19 @@ class Model:
             self.state.turns.pop(group, None)
 
 
-def _passed(times: dict[str, float], now: int) -> list[str]:
+def _find_due(times: dict[str, float], now: int) -> list[str]:
     return [
         member
         for time, member in sorted((time, member) for member, time in times.items())
         if time <= now
-    ][:AT_ONCE]
+    ][:MAX_DUE_ENTRIES]
 
 
-def _set(lever: dict[str, float], group: str, value: int | None) -> None:
-    lever.pop(group, None)
+def _set(limit: dict[str, float], group: str, value: int | None) -> None:
+    limit.pop(group, None)
     if value is not None:
-        lever[group] = value
+        limit[group] = value
 
 
-def counted(entries: Iterable[str]) -> dict[str, float]:
-    """How many of them each group has."""
+def count_by_group(entries: Iterable[str]) -> dict[str, float]:
     return dict(Counter(entry[:14] for entry in entries))

@@ -1,4 +1,4 @@
-"""Ids by number, so that a test's story stays short."""
+"""Builds branded IDs from small numbers."""
 
 from __future__ import annotations
 

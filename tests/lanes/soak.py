@@ -19,7 +19,7 @@ from redis.asyncio import Redis
 
 from bot.valkey import EmbeddedValkey
 from engine.lanes import Job, Lanes, Submission
-from tests.lanes.model import Model, counted
+from tests.lanes.model import Model, count_by_group
 from tests.lanes.naming import job, player, room
 from tests.lanes.state import State, check_invariants, read_state, travel
 
@@ -33,7 +33,7 @@ class Soak:
 
     Args:
         redis: an empty server.
-        seed: of all that is random but the back-off of failed jobs.
+        seed: determines everything except the backoff of failed jobs.
     """
 
     def __init__(self, redis: Redis, seed: int) -> None:
@@ -55,12 +55,11 @@ class Soak:
         self._claimed: list[Job] = []
         self._jobs = 0
         self._actual: State | None = None
-        self._most_claimed = self._random.choice(
-            [2, 4, 12]
-        )  # so some runs have long backlogs, and some none
+        # Runs with small claims build up long backlogs.
+        self._max_claimed = self._random.choice([2, 4, 12])
 
     async def run(self, steps: int) -> None:
-        """Take so many steps, and compare all that server and model hold after each."""
+        """Run random operations, and compare the server with the model after each."""
         verbs: list[tuple[Callable[[], Coroutine[Any, Any, None]], int]] = [
             (self._enqueue, 30),
             (self._claim, 30),
@@ -69,7 +68,7 @@ class Soak:
             (self._retry, 8),
             (self._extend, 2),
             (self._travel, 10),
-            (self._pull_a_lever, 25),
+            (self._change_a_limit, 25),
             (self._operate, 5),
         ]
         choices, weights = zip(*verbs, strict=True)
@@ -85,7 +84,10 @@ class Soak:
     async def _compare(self) -> None:
         actual, expected = self._actual or await read_state(self._redis), self._model.state
         self._actual = None
-        expected.gactive, expected.gscheduled = counted(expected.active), counted(expected.schedule)
+        expected.gactive, expected.gscheduled = (
+            count_by_group(expected.active),
+            count_by_group(expected.schedule),
+        )
         check_invariants(actual, CEILING)
         for field in fields(actual):
             if field.name not in {"state", "wake"}:
@@ -94,7 +96,7 @@ class Soak:
         assert int(actual.state.get("failures", 0)) == self._model.failures
 
     async def _now(self, ticks: int = 0) -> int:
-        """The time that the last script had, which took so many ticks of the clock."""
+        """Return the time of the last script, which reserved ``ticks`` microseconds."""
         self._actual = await read_state(self._redis)
         self._model.due = self._actual.schedule
         return int(self._actual.state.get("clock", 0)) - ticks
@@ -103,7 +105,7 @@ class Soak:
         return self._random.choice(GROUPS)
 
     def _some_claimed(self) -> list[Job]:
-        """Jobs that were claimed once: some of their leases live."""
+        """Sample claimed jobs, with both valid and stale leases."""
         self._claimed = self._claimed[-40:]
         return self._random.sample(
             self._claimed, min(len(self._claimed), self._random.randint(1, 6))
@@ -130,7 +132,7 @@ class Soak:
 
     async def _claim(self) -> None:
         count, lease_ms, one_group = (
-            self._random.randint(1, 12),
+            self._random.randint(1, self._max_claimed),
             self._random.randint(1, 20_000),
             self._random.random() < 0.1,
         )
@@ -164,7 +166,7 @@ class Soak:
     async def _travel(self) -> None:
         await travel(self._redis, self._random.choice([10, 1_000, 5_000]))
 
-    async def _pull_a_lever(self) -> None:
+    async def _change_a_limit(self) -> None:
         lanes, model, group = self._lanes, self._model, self._group()
         match self._random.randint(1, 9):
             case 1:

@@ -7,7 +7,7 @@ import pytest
 from engine.lanes import Batcher
 
 
-async def test_what_is_asked_in_one_tick_is_run_together_and_each_gets_its_own_answer() -> None:
+async def test_one_tick_of_requests_forms_batches_with_ordered_results() -> None:
     batches: list[list[int]] = []
 
     async def double(numbers: list[int]) -> list[int]:
@@ -21,7 +21,7 @@ async def test_what_is_asked_in_one_tick_is_run_together_and_each_gets_its_own_a
     assert batches == [[0, 1, 2, 3], [4, 5], [7]]
 
 
-async def test_whoever_is_cancelled_disturbs_no_other() -> None:
+async def test_cancelled_caller_does_not_affect_others() -> None:
     running = asyncio.Event()
 
     async def answer(keys: list[str]) -> list[str]:
@@ -40,7 +40,7 @@ async def test_whoever_is_cancelled_disturbs_no_other() -> None:
     assert second.cancelled()
 
 
-async def test_an_error_is_raised_to_all_who_asked() -> None:
+async def test_error_reaches_every_caller() -> None:
     async def fail(_: list[int]) -> list[int]:
         raise ValueError("no")
 

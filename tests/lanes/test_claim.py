@@ -43,7 +43,7 @@ async def _measure(lanes: Lanes, redis: Redis, free: int, blocked: int) -> list[
     ]
 
 
-async def test_neither_many_groups_nor_blocked_ones_make_a_verb_dearer(
+async def test_command_count_does_not_depend_on_the_number_of_groups(
     lanes: Lanes, redis: Redis
 ) -> None:
     few = await _measure(lanes, redis, free=16, blocked=0)
@@ -51,7 +51,7 @@ async def test_neither_many_groups_nor_blocked_ones_make_a_verb_dearer(
     assert await _measure(lanes, redis, free=16, blocked=1_000) == few
 
 
-async def test_with_a_ceiling_of_one_a_whole_claim_speaks_alone_for_its_group(redis: Redis) -> None:
+async def test_one_group_claim_with_ceiling_one_is_exclusive(redis: Redis) -> None:
     lanes = Lanes(redis, "cm.notify", job_kind="JOB", max_attempts=None, ceiling=1)
     await lanes.enqueue_many(
         [Submission(room(number % 2), job(number), b"") for number in range(10)]
@@ -70,7 +70,7 @@ async def test_with_a_ceiling_of_one_a_whole_claim_speaks_alone_for_its_group(re
     ]
 
 
-async def test_an_old_lease_settles_nothing_also_when_the_id_came_back(
+async def test_stale_fencing_token_is_rejected_even_if_the_job_id_is_reused(
     lanes: Lanes, redis: Redis
 ) -> None:
     await lanes.enqueue(room(1), job(1), b"old")
@@ -88,9 +88,7 @@ async def test_an_old_lease_settles_nothing_also_when_the_id_came_back(
     assert (await lanes.depth(room(1))).total == 1
 
 
-async def test_jobs_whose_records_somebody_deleted_free_their_slots(
-    lanes: Lanes, redis: Redis
-) -> None:
+async def test_deleted_job_record_frees_its_slot(lanes: Lanes, redis: Redis) -> None:
     await lanes.limit(room(1), 1)
     await lanes.enqueue_many([Submission(room(1), job(number), b"") for number in range(4)])
     await redis.hdel(f"{BASE}jobs", job(0))
@@ -102,7 +100,7 @@ async def test_jobs_whose_records_somebody_deleted_free_their_slots(
     assert await lanes.audit() == []
 
 
-async def test_what_was_changed_by_hand_is_found_and_mended(lanes: Lanes, redis: Redis) -> None:
+async def test_audit_finds_and_repairs_manual_edits(lanes: Lanes, redis: Redis) -> None:
     await lanes.enqueue_many(
         [Submission(room(number % 5), job(number), b"") for number in range(30)]
     )
@@ -121,7 +119,7 @@ async def test_what_was_changed_by_hand_is_found_and_mended(lanes: Lanes, redis:
     assert sum([len(await lanes.claim(5, 60_000)) for _ in range(10)]) == 26
 
 
-async def test_every_process_counts_with_the_ceiling_of_the_workers(redis: Redis) -> None:
+async def test_all_processes_use_the_default_ceiling_of_the_workers(redis: Redis) -> None:
     workers = Lanes(redis, "cm", job_kind="JOB", ceiling=2)
     shell = Lanes(redis, "cm", job_kind="JOB", ceiling=9)
     await workers.enqueue_many([Submission(room(1), job(number), b"") for number in range(9)])
@@ -133,7 +131,7 @@ async def test_every_process_counts_with_the_ceiling_of_the_workers(redis: Redis
     assert await shell.audit() == []
 
 
-async def test_a_group_that_is_forgotten_strands_no_job_that_comes_meanwhile(lanes: Lanes) -> None:
+async def test_forget_does_not_strand_a_concurrent_enqueue(lanes: Lanes) -> None:
     for number in range(60):
         await lanes.pause(room(1))
         forgetting = asyncio.create_task(lanes.forget(room(1)))
@@ -166,7 +164,7 @@ async def test_stats_describe_the_queue_and_its_deepest_groups(lanes: Lanes, red
     assert 5_000 <= stats.deepest[0].oldest_ms < 10_000
 
 
-async def test_the_payloads_of_a_lane_change_wherever_its_jobs_are(lanes: Lanes) -> None:
+async def test_rewrite_changes_payloads_across_groups_and_states(lanes: Lanes) -> None:
     await lanes.enqueue(room(1), job(1), b"Ana", lane=player(1))
     (claimed,) = await lanes.claim(1, 60_000)
     await lanes.enqueue(room(2), job(2), b"Ana", lane=player(1))

@@ -1,4 +1,4 @@
-"""Admission: what comes in, what is refused, and what is known already."""
+"""Enqueueing: validation, idempotency, caps and the clock."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.lanes.naming import job, player, room
 from tests.lanes.state import travel
 
 
-async def test_a_job_comes_out_as_it_went_in(lanes: Lanes) -> None:
+async def test_claim_returns_the_enqueued_job_unchanged(lanes: Lanes) -> None:
     payload = bytes(range(256))
     asked_us = await lanes.now_us()
     assert await lanes.enqueue(room(1), job(1), payload, lane=player(1)) is Admission.ENQUEUED
@@ -26,7 +26,7 @@ async def test_a_job_comes_out_as_it_went_in(lanes: Lanes) -> None:
     assert 0 <= claimed.waited_ms <= (await lanes.now_us() - claimed.seq) // 1000
 
 
-async def test_a_job_is_a_duplicate_while_it_lives_and_a_dedup_key_for_longer(lanes: Lanes) -> None:
+async def test_idempotency_key_outlives_its_job(lanes: Lanes) -> None:
     assert await lanes.enqueue(room(1), job(1), b"", dedup="message 7") is Admission.ENQUEUED
     assert await lanes.enqueue(room(2), job(1), b"") is Admission.DUPLICATE
     assert await lanes.enqueue(room(1), job(2), b"", dedup="message 7") is Admission.DUPLICATE
@@ -38,7 +38,7 @@ async def test_a_job_is_a_duplicate_while_it_lives_and_a_dedup_key_for_longer(la
     assert not await lanes.knows(room(2), "message 7")
 
 
-async def test_a_dedup_key_counts_in_its_group_and_goes_with_a_job_that_never_ran(
+async def test_idempotency_key_is_per_group_and_deleted_by_drain(
     lanes: Lanes,
 ) -> None:
     await lanes.enqueue(room(1), job(1), b"", dedup="message 7")
@@ -48,7 +48,7 @@ async def test_a_dedup_key_counts_in_its_group_and_goes_with_a_job_that_never_ra
     assert await lanes.enqueue(room(2), job(4), b"", dedup="message 7") is Admission.DUPLICATE
 
 
-async def test_numbers_that_make_no_sense_are_refused(lanes: Lanes, redis: Redis) -> None:
+async def test_out_of_range_arguments_are_rejected(lanes: Lanes, redis: Redis) -> None:
     for options in ({"max_attempts": 1_000}, {"ceiling": 0}, {"cap": -1}):
         with pytest.raises(ValueError, match="must be"):
             Lanes(redis, "cm", job_kind="JOB", **options)
@@ -63,14 +63,14 @@ async def test_numbers_that_make_no_sense_are_refused(lanes: Lanes, redis: Redis
             await call
 
 
-async def test_bytes_may_come_in_a_bytearray_and_a_delay_that_is_over_is_none(lanes: Lanes) -> None:
+async def test_bytearray_payload_and_negative_delay_are_accepted(lanes: Lanes) -> None:
     payload = bytearray(b"a guess")
     admission = await lanes.enqueue(room(1), job(1), payload, delay_ms=-3_600_000)
     assert admission is Admission.ENQUEUED
     assert [it.payload for it in await lanes.claim(1, 1_000)] == [b"a guess"]
 
 
-async def test_a_refused_job_does_not_harm_a_job_that_shares_its_round_trip(
+async def test_refused_job_does_not_affect_its_batch(
     lanes: Lanes,
 ) -> None:
     await lanes.cap(room(2), 0, None)
@@ -83,9 +83,7 @@ async def test_a_refused_job_does_not_harm_a_job_that_shares_its_round_trip(
     assert isinstance(second, QueueFull)
 
 
-async def test_calls_of_one_tick_share_a_round_trip_and_each_has_its_own_answer(
-    lanes: Lanes, redis: Redis
-) -> None:
+async def test_concurrent_enqueues_share_a_round_trip(lanes: Lanes, redis: Redis) -> None:
     await lanes.cap(room(2), 1, None)
     await lanes.enqueue(room(1), job(0), b"")
     await redis.config_resetstat()
@@ -101,7 +99,7 @@ async def test_calls_of_one_tick_share_a_round_trip_and_each_has_its_own_answer(
 @pytest.mark.parametrize(
     "name", ["", "*", "{x}", "a:b", "ROM0000000000\0", "rom00000000001", "R" * 10_000, None, b""]
 )
-async def test_names_that_could_break_out_are_refused_before_anything_is_sent(name: str) -> None:
+async def test_malformed_ids_are_rejected_before_any_command(name: str) -> None:
     lanes = Lanes(Redis.from_url("unix:///nowhere"), "cm", job_kind="JOB")
     with pytest.raises(BadId):
         await lanes.enqueue(name, job(1), b"")
@@ -119,7 +117,7 @@ async def test_names_that_could_break_out_are_refused_before_anything_is_sent(na
         await lanes.cap(name, None, None)
 
 
-async def test_caps_bound_what_waits_of_a_room_and_of_a_player(redis: Redis) -> None:
+async def test_caps_limit_the_depth_of_groups_and_lanes(redis: Redis) -> None:
     lanes = Lanes(redis, "cm", job_kind="JOB", cap=30, lane_cap=10)
     for number in range(11):
         await lanes.enqueue_many(
@@ -132,7 +130,7 @@ async def test_caps_bound_what_waits_of_a_room_and_of_a_player(redis: Redis) -> 
     assert (await lanes.depth(room(1))).waiting == 30
 
 
-async def test_a_full_queue_says_how_long_its_jobs_will_take_and_pauses_do_not_count(
+async def test_queue_full_estimates_the_wait_without_pauses(
     redis: Redis,
 ) -> None:
     lanes = Lanes(redis, "cm", job_kind="JOB", lane_cap=10)
@@ -153,7 +151,7 @@ async def test_a_full_queue_says_how_long_its_jobs_will_take_and_pauses_do_not_c
     assert 900 < refusal.value.eta_ms < 2_000  # more than 1,000 on a busy machine
 
 
-async def test_jobs_that_are_drained_or_moved_away_give_their_turns_back(redis: Redis) -> None:
+async def test_lane_regains_turns_of_drained_and_reassigned_jobs(redis: Redis) -> None:
     lanes = Lanes(redis, "cm", job_kind="JOB", lane_cap=50)
     for lane in range(3):
         await lanes.enqueue_many(
@@ -172,7 +170,7 @@ async def test_jobs_that_are_drained_or_moved_away_give_their_turns_back(redis: 
     assert [it.id for it in claimed] == [job(200), job(1_000), job(1_001)]
 
 
-async def test_a_cap_asks_who_comes_in_and_not_who_comes_back(lanes: Lanes) -> None:
+async def test_caps_apply_only_to_new_jobs(lanes: Lanes) -> None:
     await lanes.cap(room(1), 2, None)
     assert await lanes.enqueue_many(
         [Submission(room(1), job(number), b"") for number in range(4)]
@@ -191,9 +189,7 @@ async def test_a_cap_asks_who_comes_in_and_not_who_comes_back(lanes: Lanes) -> N
     assert (await lanes.depth(room(1))).total == 5
 
 
-async def test_delayed_jobs_wait_for_their_time_by_the_servers_clock(
-    lanes: Lanes, redis: Redis
-) -> None:
+async def test_delays_use_the_server_clock(lanes: Lanes, redis: Redis) -> None:
     assert await lanes.enqueue(room(1), job(1), b"", delay_ms=5_000) is Admission.SCHEDULED
     assert await lanes.claim(1, 60_000) == []
     await travel(redis, 4_900)
@@ -202,7 +198,7 @@ async def test_delayed_jobs_wait_for_their_time_by_the_servers_clock(
     assert [it.id for it in await lanes.claim(1, 60_000)] == [job(1)]
 
 
-async def test_the_clock_goes_on_at_its_speed_when_the_servers_is_set_back(
+async def test_queue_clock_is_monotonic_when_the_host_clock_is_set_back(
     lanes: Lanes, redis: Redis
 ) -> None:
     """A server whose clock was an hour ahead left this behind."""
@@ -215,9 +211,7 @@ async def test_the_clock_goes_on_at_its_speed_when_the_servers_is_set_back(
     assert 20 <= claimed.waited_ms < 10_000
 
 
-async def test_leases_outlive_a_clock_that_is_set_back_and_right_again(
-    lanes: Lanes, redis: Redis
-) -> None:
+async def test_leases_survive_a_host_clock_correction(lanes: Lanes, redis: Redis) -> None:
     """The difference to a clock that was an hour behind is still stored."""
     await lanes.enqueue(room(1), job(1), b"")
     (claimed,) = await lanes.claim(1, 60_000)
@@ -226,7 +220,7 @@ async def test_leases_outlive_a_clock_that_is_set_back_and_right_again(
     assert await lanes.extend([claimed, claimed], 60_000) == [claimed, claimed]
 
 
-async def test_a_full_server_refuses_new_jobs_and_settles_old_ones(
+async def test_out_of_memory_server_rejects_new_jobs_but_settles_old_ones(
     lanes: Lanes, redis: Redis
 ) -> None:
     await lanes.enqueue_many([Submission(room(1), job(number), b"") for number in range(6)])
@@ -235,9 +229,9 @@ async def test_a_full_server_refuses_new_jobs_and_settles_old_ones(
     try:
         with pytest.raises(OutOfMemoryError):
             await lanes.enqueue(room(1), job(9), b"")
-        failed, given_back, *others = await lanes.claim(4, 60_000, completed=[done])
+        failed, released, *others = await lanes.claim(4, 60_000, completed=[done])
         await lanes.retry(failed, "it failed")
-        await lanes.release([given_back])
+        await lanes.release([released])
         await lanes.complete(await lanes.extend(others, 1_000))
         await lanes.pause(room(1))
     finally:

@@ -1,4 +1,4 @@
-"""Who is served when: between groups, and between the lanes of a group."""
+"""Round-robin order between groups, and between the lanes of a group."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ async def _serve(lanes: Lanes, count: int) -> AsyncIterator[Job]:
             yield each
 
 
-async def test_a_flood_delays_small_backlogs_by_no_more_than_its_turns(lanes: Lanes) -> None:
+async def test_flood_does_not_starve_small_groups(lanes: Lanes) -> None:
     """Two groups with 100 jobs are done before the 105th job of a group with 100,000."""
     await lanes.enqueue_many([Submission(room(1), job(number), b"") for number in range(100_000)])
     await lanes.enqueue_many(
@@ -37,7 +37,7 @@ async def test_a_flood_delays_small_backlogs_by_no_more_than_its_turns(lanes: La
 
 
 @pytest.mark.parametrize("batch", [1, 7, 64])
-async def test_weights_are_exact_whatever_is_claimed_at_once(lanes: Lanes, batch: int) -> None:
+async def test_weights_are_exact_for_any_batch_size(lanes: Lanes, batch: int) -> None:
     weights = {room(1): 8, room(2): 3, room(3): 1}
     for number, (group, weight) in enumerate(weights.items()):
         await lanes.weight(group, weight)
@@ -55,7 +55,7 @@ async def test_weights_are_exact_whatever_is_claimed_at_once(lanes: Lanes, batch
             break
 
 
-async def test_a_room_of_many_players_has_the_share_of_a_room_of_one(lanes: Lanes) -> None:
+async def test_group_share_does_not_depend_on_its_number_of_lanes(lanes: Lanes) -> None:
     await lanes.enqueue_many(
         [
             Submission(room(number % 2), job(number), b"", lane=player(number if number % 2 else 0))
@@ -95,7 +95,7 @@ async def test_no_job_is_claimed_twice_by_forty_claimers(lanes: Lanes) -> None:
 
 
 class Attacker:
-    """A player who wants more turns than the other one of the room, who has a long backlog."""
+    """A player who tries to get more turns than another player with a long backlog."""
 
     def __init__(self, lanes: Lanes) -> None:
         self._lanes = lanes
@@ -141,7 +141,7 @@ async def _let_many_come_due_at_once(attacker: Attacker, step: int) -> None:
         _let_many_come_due_at_once,
     ],
 )
-async def test_no_way_of_sending_or_failing_buys_a_player_more_turns(
+async def test_no_sending_or_failure_pattern_earns_extra_turns(
     lanes: Lanes, redis: Redis, attack: Callable[[Attacker, int], Awaitable[None]], *, fails: bool
 ) -> None:
     """At no time was a player served more than twice as often as the other."""
@@ -168,9 +168,7 @@ async def test_no_way_of_sending_or_failing_buys_a_player_more_turns(
         await travel(redis, 10)
 
 
-async def test_a_hurried_group_is_next_unless_another_has_waited_for_long(
-    lanes: Lanes, redis: Redis
-) -> None:
+async def test_hurried_group_is_next_unless_another_is_starving(lanes: Lanes, redis: Redis) -> None:
     await lanes.enqueue_many([Submission(room(number), job(number), b"") for number in range(4)])
     await lanes.hold(room(3), 60_000)
     await lanes.hurry(room(3))

@@ -7,7 +7,5 @@ from tests.lanes.soak import Soak
 
 
 @pytest.mark.parametrize("seed", range(2))
-async def test_random_steps_of_every_verb_leave_the_server_as_the_rules_say(
-    redis: Redis, seed: int
-) -> None:
+async def test_random_operations_match_the_reference_model(redis: Redis, seed: int) -> None:
     await Soak(redis, seed).run(1_000)

@@ -1,4 +1,4 @@
-"""Waiting for work: who parks learns of a job at once, and nobody is lost with a connection."""
+"""Blocking waits: wake-ups, broken connections and cancellation."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from tests.waiting import wait_until
 
 
 @pytest.fixture(autouse=True)
-def _long_parks(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A lost wake then costs more than any machine needs for one that is not lost."""
-    monkeypatch.setattr("engine.lanes.lanes._PARK_MS", 4_500)
+def _long_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make a lost wake-up exceed the tests' timeouts."""
+    monkeypatch.setattr("engine.lanes.lanes._MAX_WAIT_MS", 4_500)
 
 
 async def _take_one(lanes: Lanes) -> Job:
@@ -29,23 +29,23 @@ async def _take_one(lanes: Lanes) -> Job:
     return jobs[0]
 
 
-async def _count_parked(redis: Redis) -> int:
+async def _count_blocked(redis: Redis) -> int:
     return int((await redis.info("clients"))["blocked_clients"])
 
 
-async def test_as_many_wake_as_there_are_jobs(lanes: Lanes, redis: Redis) -> None:
+async def test_one_worker_wakes_per_job(lanes: Lanes, redis: Redis) -> None:
     workers = [asyncio.create_task(_take_one(lanes)) for _ in range(20)]
 
-    async def are_all_parked() -> bool:
-        return await _count_parked(redis) == 20
+    async def are_all_blocked() -> bool:
+        return await _count_blocked(redis) == 20
 
-    await wait_until(are_all_parked, "all are parked")
+    await wait_until(are_all_blocked, "all are blocked")
     async with asyncio.timeout(4):
         await lanes.enqueue_many([Submission(room(1), job(number), b"") for number in range(20)])
         assert len({it.id for it in await asyncio.gather(*workers)}) == 20
 
 
-async def test_no_wake_is_lost_between_looking_and_parking(lanes: Lanes) -> None:
+async def test_no_wake_up_is_lost_between_claims(lanes: Lanes) -> None:
     for number in range(1_000):
         taker = asyncio.create_task(_take_one(lanes))
         for _ in range(random.randint(0, 12)):
@@ -55,7 +55,7 @@ async def test_no_wake_is_lost_between_looking_and_parking(lanes: Lanes) -> None
             await lanes.complete([await taker])
 
 
-async def test_a_delay_or_a_hold_ends_a_park_in_time(lanes: Lanes) -> None:
+async def test_wait_ends_when_a_delay_or_hold_expires(lanes: Lanes) -> None:
     began_us = await lanes.now_us()
     await lanes.enqueue(room(1), job(1), b"", delay_ms=100)
     await lanes.enqueue(room(2), job(2), b"")
@@ -73,7 +73,7 @@ async def test_the_end_of_a_hold_wakes_a_worker(lanes: Lanes) -> None:
         assert (await taker).id == job(1)
 
 
-async def test_a_hold_without_end_lets_workers_wait(lanes: Lanes) -> None:
+async def test_endless_hold_does_not_cause_busy_polling(lanes: Lanes) -> None:
     await lanes.hold(room(1), sys.maxsize)
     assert await lanes.claim(1, 60_000) == []
     began_s = time.monotonic()
@@ -81,7 +81,7 @@ async def test_a_hold_without_end_lets_workers_wait(lanes: Lanes) -> None:
     assert time.monotonic() - began_s >= 0.05
 
 
-async def test_a_pause_of_all_keeps_who_parks_and_its_end_wakes(lanes: Lanes) -> None:
+async def test_paused_queue_blocks_workers_until_resumed(lanes: Lanes) -> None:
     await lanes.pause_queue()
     await lanes.enqueue(room(1), job(1), b"")
     taker = asyncio.create_task(_take_one(lanes))
@@ -95,16 +95,16 @@ async def test_a_pause_of_all_keeps_who_parks_and_its_end_wakes(lanes: Lanes) ->
 async def test_a_broken_connection_is_an_error_and_the_next_call_works(
     lanes: Lanes, redis: Redis
 ) -> None:
-    parked = asyncio.create_task(lanes.wait(60_000))
-    await wait_until(lambda: _count_parked(redis), "it is parked")
+    blocked = asyncio.create_task(lanes.wait(60_000))
+    await wait_until(lambda: _count_blocked(redis), "it is blocked")
     await redis.client_kill_filter(_type="normal", skipme=True)
     with pytest.raises(RedisConnectionError):
-        await parked
+        await blocked
     await lanes.enqueue(room(1), job(1), b"")
     assert len(await lanes.claim(1, 60_000)) == 1
 
 
-async def test_a_cancellation_always_arrives_and_loses_no_job(lanes: Lanes) -> None:
+async def test_cancellation_propagates_and_loses_no_job(lanes: Lanes) -> None:
     """redis-py on Python 3.11 drops a cancellation that comes as a send ends. Here most do."""
     seen: set[str] = set()
 

@@ -1,4 +1,4 @@
-"""The worker, with jobs that end, fail or kill it, and at its stop."""
+"""The worker: completion, retries, outages, crashes and shutdown."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ async def working(
     options: WorkerOptions = OPTIONS,
     is_outage: Callable[[BaseException], bool] | None = None,
 ) -> AsyncIterator[Worker]:
-    """A worker at work for as long as the block lasts."""
+    """Run a worker for the duration of the block."""
     worker = Worker(lanes, handle, options, **({"is_outage": is_outage} if is_outage else {}))
     stop = asyncio.Event()
     running = asyncio.create_task(worker.run(stop))
@@ -63,7 +63,7 @@ async def _is_idle(lanes: Lanes) -> bool:
     return stats.waiting + stats.scheduled + stats.in_flight == 0
 
 
-async def _is_parked(redis: Redis) -> bool:
+async def _is_blocked(redis: Redis) -> bool:
     return bool((await redis.info("clients"))["blocked_clients"])
 
 
@@ -81,11 +81,11 @@ async def test_each_job_is_handled_once_and_completed(lanes: Lanes) -> None:
     assert handled == dict.fromkeys([job(number) for number in range(500)], 1)
 
 
-async def test_a_slot_that_is_free_again_is_used_at_once(
+async def test_freed_slot_is_reused_immediately(
     redis: Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With a ceiling of one, a completion that waits would hold up its group."""
-    monkeypatch.setattr("engine.lanes.lanes._PARK_MS", 4_500)
+    monkeypatch.setattr("engine.lanes.lanes._MAX_WAIT_MS", 4_500)
     lanes = Lanes(redis, "cm", job_kind="JOB", ceiling=1)
 
     async def handle(_: list[Job]) -> None:
@@ -96,7 +96,7 @@ async def test_a_slot_that_is_free_again_is_used_at_once(
         await wait_until(lambda: _is_idle(lanes), "all jobs are done", timeout_ms=4_000)
 
 
-async def test_of_a_batch_that_fails_only_the_guilty_job_is_retried(lanes: Lanes) -> None:
+async def test_only_the_failing_job_of_a_batch_is_retried(lanes: Lanes) -> None:
     handled: list[list[str]] = []
 
     async def handle(jobs: list[Job]) -> None:
@@ -114,7 +114,7 @@ async def test_of_a_batch_that_fails_only_the_guilty_job_is_retried(lanes: Lanes
 
 
 @pytest.mark.parametrize("error", [OSError("gone"), asyncio.CancelledError(), TimeoutError()])
-async def test_a_job_that_always_fails_is_buried_and_holds_nobody_up(
+async def test_poison_job_becomes_a_dead_letter_without_blocking_others(
     lanes: Lanes, redis: Redis, error: BaseException
 ) -> None:
     async def handle(jobs: list[Job]) -> None:
@@ -130,7 +130,7 @@ async def test_a_job_that_always_fails_is_buried_and_holds_nobody_up(
     assert await _is_idle(lanes)
 
 
-async def test_a_dead_job_is_either_deleted_or_redriven(redis: Redis) -> None:
+async def test_dead_letter_is_either_deleted_or_redriven(redis: Redis) -> None:
     lanes = Lanes(redis, "cm", job_kind="JOB", max_attempts=1)
     await _enqueue(lanes, 1)
     (failed,) = await lanes.claim(1, 60_000)
@@ -140,13 +140,13 @@ async def test_a_dead_job_is_either_deleted_or_redriven(redis: Redis) -> None:
     assert deleted + redriven == 1
 
 
-async def test_an_outage_burns_no_attempt_and_the_worker_comes_back(lanes: Lanes) -> None:
+async def test_outage_does_not_count_as_an_attempt(lanes: Lanes) -> None:
     attempts: list[int] = []
 
     async def handle(jobs: list[Job]) -> None:
         attempts.append(jobs[0].attempts)
         if len(attempts) < 4:
-            raise ConnectionRefusedError("the database is away")
+            raise ConnectionRefusedError("the database is unavailable")
 
     await lanes.enqueue(room(1), job(1), b"")
     async with working(lanes, handle, is_outage=lambda error: isinstance(error, OSError)):
@@ -154,9 +154,7 @@ async def test_an_outage_burns_no_attempt_and_the_worker_comes_back(lanes: Lanes
     assert attempts == [1, 1, 1, 1]
 
 
-async def test_what_is_done_as_the_server_goes_away_is_completed_when_it_is_back(
-    lanes: Lanes, redis_url: str
-) -> None:
+async def test_completion_is_retried_after_a_redis_outage(lanes: Lanes, redis_url: str) -> None:
     runs = 0
     async with Proxy(Path(redis_url.removeprefix("unix://"))) as proxy:
 
@@ -190,7 +188,7 @@ async def test_a_job_whose_release_fails_runs_again_before_its_lease_expires(
             attempts.append(jobs[0].attempts)
             if len(attempts) == 1:
                 proxy.refuse()
-                raise RedisError("the server is away")
+                raise RedisError("the server is unavailable")
 
         await _enqueue(lanes, 1)
         options = WorkerOptions(batch=1, concurrency=1, lease_ms=60_000)
@@ -202,7 +200,7 @@ async def test_a_job_whose_release_fails_runs_again_before_its_lease_expires(
     assert attempts == [1, 1]
 
 
-async def test_jobs_that_are_done_when_their_connection_breaks_do_not_run_again(
+async def test_finished_jobs_do_not_rerun_after_a_broken_connection(
     redis: Redis, lanes: Lanes, redis_url: str
 ) -> None:
     """Another task waits for jobs, so the completion is sent by itself."""
@@ -210,7 +208,7 @@ async def test_jobs_that_are_done_when_their_connection_breaks_do_not_run_again(
     async with Proxy(Path(redis_url.removeprefix("unix://"))) as proxy:
 
         async def handle(jobs: list[Job]) -> None:
-            await wait_until(lambda: _is_parked(redis), "the other task waits for jobs")
+            await wait_until(lambda: _is_blocked(redis), "the other task waits for jobs")
             handled.extend(it.id for it in jobs)
             proxy.stall()
             asyncio.get_running_loop().call_later(0.1, proxy.cut)
@@ -249,7 +247,7 @@ async def test_no_job_begins_after_the_stop(redis: Redis, lanes: Lanes) -> None:
 
     stop = asyncio.Event()
     running = asyncio.create_task(Worker(lanes, handle, WorkerOptions(1, 8)).run(stop))
-    await wait_until(lambda: _is_parked(redis), "a task waits for jobs, and the others for it")
+    await wait_until(lambda: _is_blocked(redis), "a task waits for jobs, and the others for it")
     stop.set()
     await lanes.enqueue_many([Submission(room(1), job(number), b"") for number in range(8)])
     await running
@@ -264,7 +262,7 @@ async def test_stop_during_a_wake_up_leaves_no_job_leased(
     running = asyncio.create_task(Worker(lanes, _handle_nothing, OPTIONS).run(stop))
     await lanes.pause_queue()
     await _enqueue(lanes, 1)
-    await wait_until(lambda: _is_parked(redis), "the worker waits for jobs")
+    await wait_until(lambda: _is_blocked(redis), "the worker waits for jobs")
     # A synchronous client keeps the worker from reading its claim's reply before the stop.
     with SyncRedis.from_url(redis_url) as client:
         client.hdel(f"{BASE}state", "paused")
@@ -278,10 +276,10 @@ async def test_stop_during_a_wake_up_leaves_no_job_leased(
 async def test_job_on_an_idle_queue_costs_one_enqueue_claim_and_completion(
     redis: Redis, lanes: Lanes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("engine.lanes.lanes._PARK_MS", 4_500)
+    monkeypatch.setattr("engine.lanes.lanes._MAX_WAIT_MS", 4_500)
 
     async def wait_for_blocked_claim(_: list[Job]) -> None:
-        await wait_until(lambda: _is_parked(redis), "a task waits for jobs")
+        await wait_until(lambda: _is_blocked(redis), "a task waits for jobs")
 
     async def is_completed() -> bool:
         return not await redis.exists(f"{BASE}jobs")
@@ -296,10 +294,10 @@ async def test_job_on_an_idle_queue_costs_one_enqueue_claim_and_completion(
     assert stats["cmdstat_evalsha"]["calls"] == 3
 
 
-async def test_a_job_that_kills_its_workers_takes_no_neighbour_with_it(
+async def test_job_that_crashes_workers_does_not_dead_letter_its_batch(
     lanes: Lanes, redis: Redis
 ) -> None:
-    """A crash counts for all jobs of a claim: 63 neighbours must not be buried for one killer."""
+    """A crash counts as a failure of the whole batch. Jitter then separates the retries."""
     await _enqueue(lanes, 64)
     done: set[str] = set()
     for _ in range(2_000):
@@ -312,9 +310,7 @@ async def test_a_job_that_kills_its_workers_takes_no_neighbour_with_it(
     assert [it.id for it in await lanes.browse(State.DEAD)] == [job(0)]
 
 
-async def test_workers_that_are_killed_lose_no_job_and_keep_no_slot(
-    redis: Redis, redis_url: str
-) -> None:
+async def test_killed_workers_lose_no_job_and_leak_no_slot(redis: Redis, redis_url: str) -> None:
     lanes = Lanes(redis, "cm", job_kind="JOB", max_attempts=None)
     await _enqueue(lanes, 3_000)
     for target in (300, 900, 1_800, 3_000):
@@ -333,7 +329,7 @@ async def test_workers_that_are_killed_lose_no_job_and_keep_no_slot(
     assert await _is_idle(lanes)
 
 
-async def test_leases_last_for_as_long_as_a_handler_runs(lanes: Lanes) -> None:
+async def test_leases_are_renewed_while_a_handler_runs(lanes: Lanes) -> None:
     runs = 0
 
     async def handle(_: list[Job]) -> None:
@@ -348,8 +344,8 @@ async def test_leases_last_for_as_long_as_a_handler_runs(lanes: Lanes) -> None:
     assert (await lanes.stats()).expirations == 0
 
 
-async def test_nothing_is_started_on_a_lease_that_is_lost(lanes: Lanes, redis: Redis) -> None:
-    """As after a process stood still: others have its jobs by then."""
+async def test_job_with_a_lost_lease_is_not_started(lanes: Lanes, redis: Redis) -> None:
+    """The process stalls until its leases have expired."""
     handled: list[int] = []
 
     async def handle(jobs: list[Job]) -> None:
@@ -366,7 +362,7 @@ async def test_nothing_is_started_on_a_lease_that_is_lost(lanes: Lanes, redis: R
         assert handled == [3]
 
 
-async def test_a_stop_gives_back_what_still_runs_after_the_grace(lanes: Lanes) -> None:
+async def test_stop_releases_running_jobs_after_the_grace_period(lanes: Lanes) -> None:
     async def handle(_: list[Job]) -> None:
         await asyncio.sleep(60)
 
@@ -377,7 +373,7 @@ async def test_a_stop_gives_back_what_still_runs_after_the_grace(lanes: Lanes) -
     assert (stats.waiting, stats.in_flight, stats.failures) == (40, 0, 0)
 
 
-async def test_what_ends_within_the_grace_is_completed(lanes: Lanes) -> None:
+async def test_job_that_ends_within_the_grace_period_is_completed(lanes: Lanes) -> None:
     started = asyncio.Event()
 
     async def handle(_: list[Job]) -> None:
@@ -390,9 +386,7 @@ async def test_what_ends_within_the_grace_is_completed(lanes: Lanes) -> None:
     assert await _is_idle(lanes)
 
 
-async def test_a_worker_stops_in_time_also_when_the_server_says_nothing(
-    lanes: Lanes, redis: Redis
-) -> None:
+async def test_worker_stops_in_time_when_redis_hangs(lanes: Lanes, redis: Redis) -> None:
     pid = (await redis.info("server"))["process_id"]
     handling = asyncio.Event()
 
