@@ -559,6 +559,7 @@ async def test_a_new_board_waits_for_the_end_of_a_429_that_a_deletion_got(
     await group.set_status(telegram.bot, "kicked")
     await telegram.updates.wait_until_acknowledged()
     await let_time_run_out(bot, group)
+    assert not telegram.calls["sendMessage", 403], "the deletion's 403 ends the delivery"
     telegram.faults.append(Fault("deleteMessage", group, retry_after_s=4))
     await group.set_status(telegram.bot, "member")
     await wait_until(lambda: telegram.calls["deleteMessage", 429], "Telegram has refused")
