@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from tests.fake_telegram import Chat, FakeTelegram, User
@@ -66,4 +68,7 @@ async def test_only_the_player_who_asks_sees_profile_rules_help_and_table(
         for command, answer in answers.items():
             await group.send_privately(ana, command)
             assert (await group.wait_for(answer)).receiver is ana
+        help_page = await group.wait_for("Commands")
+    listed = re.findall(r"^/(\w+)", help_page.text, re.MULTILINE)
+    assert sorted(listed) == sorted(telegram.commands["all_private_chats"])
     telegram.assert_clean()
