@@ -7,6 +7,6 @@
 local leases, groups = end_leases(cjson.decode(ARGV[1]))
 if not leases[1] then return end
 local ids = {}
-for i, lease in ipairs(leases) do ids[i] = job_of(lease) end
+for i = 1, #leases do ids[i] = job_of(leases[i]) end
 call('HDEL', base .. 'jobs', unpack(ids))
 join_ring(groups)
