@@ -255,19 +255,22 @@ async def test_no_job_begins_after_the_stop(redis: Redis, lanes: Lanes) -> None:
     assert (await lanes.depth(room(1))).waiting == 8
 
 
+@pytest.mark.parametrize("loop_ticks", range(6))
 async def test_stop_during_a_wake_up_leaves_no_job_leased(
-    redis: Redis, redis_url: str, lanes: Lanes
+    redis: Redis, redis_url: str, lanes: Lanes, loop_ticks: int
 ) -> None:
     stop = asyncio.Event()
     running = asyncio.create_task(Worker(lanes, _handle_nothing, OPTIONS).run(stop))
     await lanes.pause_queue()
     await _enqueue(lanes, 1)
     await wait_until(lambda: _is_blocked(redis), "the worker waits for jobs")
-    # A synchronous client keeps the worker from reading its claim's reply before the stop.
+    stop.set()
+    for _ in range(loop_ticks):
+        await asyncio.sleep(0)
+    # A synchronous client makes the claim run at exactly this step of the shutdown.
     with SyncRedis.from_url(redis_url) as client:
         client.hdel(f"{BASE}state", "paused")
         client.rpush(f"{BASE}wake", 1)
-    stop.set()
     await running
     stats = await lanes.stats()
     assert (stats.waiting, stats.in_flight) == (1, 0)
