@@ -19,9 +19,9 @@ from benchmarks.processes import choose_webhook_settings, find_pids, open_instal
 from engine.store.database import Database
 from engine.store.rooms import find_rooms
 from engine.store.rounds import find_open_rounds
-from tests.fake_telegram import Chat, FakeTelegram, User
-from tests.installation import Installation
-from tests.waiting import wait_until
+from tests.support.fake_telegram import Chat, FakeTelegram, User
+from tests.support.installation import Installation
+from tests.support.waiting import wait_until
 
 _AT_ONCE: Final = 16
 _SETTINGS: Final = {"CODEMOJEX_CALLS_PER_SECOND": "0"}

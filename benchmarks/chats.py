@@ -21,10 +21,10 @@ from engine.game.model import Round
 from engine.store.database import Database
 from engine.store.rooms import find_rooms
 from engine.store.rounds import newest_round
-from tests.fake_telegram import Chat, FakeTelegram, Message, User
-from tests.fake_telegram.chats import SentText
-from tests.installation import Installation
-from tests.waiting import wait_until
+from tests.support.fake_telegram import Chat, FakeTelegram, Message, User
+from tests.support.fake_telegram.chats import SentText
+from tests.support.installation import Installation
+from tests.support.waiting import wait_until
 
 _GROUPS: Final = (20, 150, 1_000)
 _INTERVAL_S: Final = 10

@@ -18,17 +18,17 @@ from sqlalchemy import text
 
 from benchmarks.figure import Figure
 from benchmarks.processes import open_installation
-from bot.runtime import open_services
+from bot.runtime.startup import open_services
 from bot.settings import Settings
 from bot.web.console.access import VALID_S, Grant
 from engine.ids import JOB
 from engine.lanes import Submission
-from engine.service.scored import record_scored_counts
-from engine.service.services import Services
-from tests.fake_telegram import FakeTelegram
-from tests.installation import PORT, Installation
-from tests.page.browser import open_browser
-from tests.servers.tools import Missing, provide_chromium
+from engine.service.core.context import Services
+from engine.service.operators.throughput import record_scored_counts
+from tests.support.browser import open_browser
+from tests.support.fake_telegram import FakeTelegram
+from tests.support.installation import PORT, Installation
+from tests.support.servers.tools import Missing, provide_chromium
 
 _ROOMS: Final = [f"ROM{number:011}" for number in range(1, 10_001)]
 _LISTEN: Final = f"127.0.0.1:{PORT}"

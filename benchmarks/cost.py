@@ -34,9 +34,9 @@ from engine.lanes import Lanes
 from engine.store.database import Database
 from engine.store.rounds import find_rooms_and_rounds
 from engine.store.tables import guesses, outbox
-from tests.fake_telegram import Chat, FakeTelegram
-from tests.installation import Installation
-from tests.waiting import wait_until
+from tests.support.fake_telegram import Chat, FakeTelegram
+from tests.support.installation import Installation
+from tests.support.waiting import wait_until
 
 _CHATS: Final = 16
 _PLAYERS_PER_CHAT: Final = 3

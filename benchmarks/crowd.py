@@ -15,10 +15,10 @@ from init_data_py import sign
 
 from engine.game.model import Round
 from engine.ids import ROUND
-from tests.fake_telegram import Chat, User
-from tests.fake_telegram.http_messages import read_http
-from tests.fake_telegram.webhook import Connection
-from tests.telegram.guessing import live_boards
+from tests.bot.telegram.guessing import live_boards
+from tests.support.fake_telegram import Chat, User
+from tests.support.fake_telegram.http_messages import read_http
+from tests.support.fake_telegram.webhook import Connection
 
 _AT_ONCE: Final = 100
 """Telegram has at most so many posts in flight."""

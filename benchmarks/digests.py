@@ -18,17 +18,17 @@ from sqlalchemy import text
 from benchmarks.chats import Group, Waits
 from benchmarks.figure import Figure
 from benchmarks.processes import choose_webhook_settings, open_installation
-from bot.runtime import open_services
+from bot.runtime.startup import open_services
 from bot.settings import load_settings
 from engine.game.days import day_of
 from engine.game.rules import DAILY, draw
 from engine.game.themes import THEMES
-from engine.service.digests import write_digest
+from engine.service.daily.digests import write_digest
 from engine.store.daily import add_code
 from engine.store.database import Database
 from engine.store.digests import find_due_chats
-from tests.fake_telegram import Chat, FakeTelegram
-from tests.installation import Installation
+from tests.support.fake_telegram import Chat, FakeTelegram
+from tests.support.installation import Installation
 
 _CHATS: Final = 50_000
 _PLAYING: Final = 60

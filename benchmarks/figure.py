@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
 
-from bot.valkey import EmbeddedValkey
+from bot.runtime.valkey import EmbeddedValkey
 
 
 @dataclass(frozen=True, slots=True)

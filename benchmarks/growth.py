@@ -19,24 +19,25 @@ from sqlalchemy import text
 
 from benchmarks.figure import Figure, compare
 from benchmarks.processes import DATABASES, open_installation
-from bot.logs import configure_logs
-from bot.runtime import open_services
+from bot.runtime.logs import configure_logs
+from bot.runtime.startup import open_services
 from bot.settings import load_settings
-from bot.web.page.feed import RoomFeed
+from bot.web.miniapp.feed import RoomFeed
 from engine.game.messages import RoundOver
-from engine.game.model import Round, Source
+from engine.game.model import Round
+from engine.game.request_id import Source
 from engine.game.rules import count_points
 from engine.ids import JOB, PLAYER, JobId, PlayerId
-from engine.service.pages import read_room_view
-from engine.service.services import Services
-from engine.service.story import add_contributions
-from engine.service.views import read_profile
+from engine.service.core.context import Services
+from engine.service.play.contributions import add_contributions
+from engine.service.play.miniapp_views import read_room_view
+from engine.service.play.views import read_profile
 from engine.store.guesses import GuessRecord, add_guesses
 from engine.store.rounds import update_round
 from engine.store.statements import insert_new
 from engine.store.tables import outbox, players
-from tests.installation import Installation
-from tests.service.room import ANA, Room, score_all, unsent
+from tests.support.installation import Installation
+from tests.support.room import ANA, Room, score_all, unsent
 
 _FEW_GUESSES: Final = 100
 _MORE_GUESSES: Final = 2_000

@@ -17,9 +17,9 @@ import uvloop
 
 from benchmarks.figure import Figure
 from benchmarks.processes import choose_webhook_settings, open_installation
-from tests.fake_telegram import Chat, FakeTelegram, Message, User
-from tests.installation import Installation
-from tests.telegram.guessing import live_boards
+from tests.bot.telegram.guessing import live_boards
+from tests.support.fake_telegram import Chat, FakeTelegram, Message, User
+from tests.support.installation import Installation
 
 _PLAYERS: Final = 500
 _LONGEST_WAIT_S: Final = 60

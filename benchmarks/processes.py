@@ -12,7 +12,7 @@ from typing import Final
 
 import psutil
 
-from tests.installation import Installation
+from tests.support.installation import Installation
 
 DATABASES: Final = ("SQLite", "PostgreSQL")
 

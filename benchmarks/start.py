@@ -22,14 +22,14 @@ from engine.game.model import Levers, Round
 from engine.game.rules import SIZES, draw
 from engine.game.themes import THEMES
 from engine.ids import ROUND, IdMinter, RoomId, RoundId
-from engine.service.maintenance import LEVERS_SYNCED
+from engine.service.workers.maintenance import LEVERS_SYNCED
 from engine.store.database import Database
 from engine.store.plans import save_plan
 from engine.store.rounds import add_round, find_round, update_round
-from tests.fake_telegram import FakeTelegram
-from tests.installation import Installation
-from tests.service.plans import add_rooms_on_plan
-from tests.waiting import wait_until
+from tests.engine.service.plans import add_rooms_on_plan
+from tests.support.fake_telegram import FakeTelegram
+from tests.support.installation import Installation
+from tests.support.waiting import wait_until
 
 _FEW_ROOMS: Final = 100
 _FEWEST_ENDS: Final = 3

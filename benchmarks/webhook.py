@@ -22,8 +22,8 @@ from engine.store.database import Database
 from engine.store.rooms import find_rooms
 from engine.store.rounds import find_open_rounds
 from engine.store.tables import guesses
-from tests.fake_telegram import Chat, FakeTelegram
-from tests.installation import Installation
+from tests.support.fake_telegram import Chat, FakeTelegram
+from tests.support.installation import Installation
 
 _CHATS: Final = 100
 _PLAYERS: Final = 5

@@ -5,8 +5,8 @@ from typing import Annotated, Final
 
 from bot.cli.servers import ROOM_ARGUMENT, AsJson, parse_room, print_result, run_on_servers
 from bot.texts.operators import format_time, format_values
-from engine.service.services import Services
-from engine.service.status import read_history
+from engine.service.core.context import Services
+from engine.service.operators.status import read_history
 from engine.store.history import HistoryEntry
 
 _MAX_ROWS: Final = 100

@@ -6,7 +6,7 @@ import structlog
 from telegram import Bot, ChatMember, ChatMemberRestricted
 from telegram.error import TelegramError
 
-from engine.service.requests import Request
+from engine.service.core.requests import Request
 
 _ANSWER_S: Final = 3
 """How long a player waits for Telegram's answer."""

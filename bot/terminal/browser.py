@@ -14,8 +14,8 @@ from urllib.parse import urlsplit
 from bot.errors import ProgramError
 from bot.terminal.screen import show
 from bot.terminal.session import ChatSession, account_of
-from bot.web.page.app import serve_local_page
-from engine.service.services import Services
+from bot.web.miniapp.app import serve_local_page
+from engine.service.core.context import Services
 
 _PORT: Final = 8642
 

@@ -8,12 +8,12 @@ from starlette.exceptions import HTTPException
 
 from bot.web.console.queries import ActionForm, ActionQuery
 from engine.ids import RoomId
-from engine.service import operators
-from engine.service.directory import read_rooms
-from engine.service.levers import parse_lever
-from engine.service.overview import list_matching_rooms
-from engine.service.services import Services
-from engine.service.status import count_waiting, get_room, read_dead_by_room
+from engine.service.core.context import Services
+from engine.service.core.directory import read_rooms
+from engine.service.core.limits import parse_lever
+from engine.service.operators import actions
+from engine.service.operators.overview import list_matching_rooms
+from engine.service.operators.status import count_waiting, get_room, read_dead_by_room
 from engine.store.history import Operator, Values, Verb
 from engine.store.tables import LEVERS
 
@@ -71,18 +71,18 @@ async def run_action(services: Services, operator: Operator, form: ActionForm) -
         case Verb.PAUSE | Verb.RESUME:
             is_paused = form.verb is Verb.PAUSE
             for room in await _find_remaining_rooms(services, form):
-                await operators.set_room_pause(services, operator, room, is_paused=is_paused)
+                await actions.set_room_pause(services, operator, room, is_paused=is_paused)
         case Verb.SET:
             changes = _read_changes(form)
             for room in await _find_remaining_rooms(services, form):
-                await operators.set_room_levers(services, operator, room, changes)
+                await actions.set_room_levers(services, operator, room, changes)
         case Verb.DRAIN:
             for room in await _find_remaining_rooms(services, form):
-                await operators.drain(services, operator, room, form.player)
+                await actions.drain(services, operator, room, form.player)
         case Verb.REDRIVE:
-            await operators.redrive(services, operator, form.rooms)
+            await actions.redrive(services, operator, form.rooms)
         case Verb.DELETE_DEAD:
-            await operators.delete_dead(services, operator, form.rooms)
+            await actions.delete_dead(services, operator, form.rooms)
 
 
 async def _find_remaining_rooms(services: Services, form: ActionForm) -> list[RoomId]:

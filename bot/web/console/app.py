@@ -23,10 +23,11 @@ from bot.web.console.queries import ActionForm, parse
 from bot.web.console.rendering import Trends, hash_style, load_templates
 from bot.web.console.views import Context, Views
 from engine.retries import is_set_within
-from engine.service.levers import BadLeverError
-from engine.service.operators import UnknownPlanError
-from engine.service.requests import UnknownRoomError
-from engine.service.services import Services, describe_error, is_outage
+from engine.service.core.context import Services
+from engine.service.core.errors import describe_error, is_outage
+from engine.service.core.limits import BadLeverError
+from engine.service.core.requests import UnknownRoomError
+from engine.service.operators.actions import UnknownPlanError
 from engine.store.history import Operator, Verb
 
 View = Callable[[QueryParams], Awaitable[Context]]

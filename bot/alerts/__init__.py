@@ -1,1 +1,0 @@
-"""Alerts and the nightly line about backups, for the chat in CODEMOJEX_OPERATOR_CHAT."""

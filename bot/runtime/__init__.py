@@ -1,0 +1,1 @@
+"""Starts a process: its servers, queues and logs."""

@@ -1,0 +1,249 @@
+"""Runs a Valkey server, for installations without a Redis."""
+
+import contextlib
+import fcntl
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from typing import IO, Final, Self
+
+from redis import BusyLoadingError, Redis, RedisError
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+from bot.errors import ProgramError
+from bot.runtime.programs import CondaPackage, InstallError, read_version
+
+VALKEY: Final = CondaPackage("valkey-server", "9.*", Path(__file__).with_name("valkey.lock"))
+
+_MIN_MAJOR_VERSION: Final = 7  # the first with flags in Lua scripts
+_GUARD: Final = Path(__file__).with_name("valkey_guard.py")
+_LOCK_S: Final = 2.0
+_START_S: Final = 20.0
+_POLL_S: Final = 0.005
+
+
+class EmbeddedValkey:
+    """Runs a server on a unix socket during a ``with``.
+
+    Every write is on disk before it is answered. Entering blocks. Enter it from the main thread:
+    the kernel ends the server together with the thread that started it. A ``ProgramError`` says if
+    the server can't start, or another process uses ``data_dir``.
+    """
+
+    def __init__(
+        self,
+        data_dir: Path,
+        *,
+        binary: Path | None = None,
+        options: Mapping[str, str] | None = None,
+    ) -> None:
+        self.data_dir = data_dir.absolute()
+        self._log = self.data_dir / "valkey.log"
+        self._binary = binary
+        self._options = {
+            "port": "0",
+            "dir": str(self.data_dir),
+            "appendonly": "yes",
+            "appendfsync": "always",
+            "save": "",
+            "maxmemory-policy": "noeviction",
+            **(options or {}),
+        }
+        self._stack = contextlib.ExitStack()
+        self._process: subprocess.Popen[bytes] | None = None
+        self.url = ""
+
+    @property
+    def pid(self) -> int | None:
+        """The process id of the server, or None if it has ended."""
+        if self._process is None or self._process.poll() is not None:
+            return None
+        return self._process.pid
+
+    def __enter__(self) -> Self:
+        make_data_dir(self.data_dir)
+        binary = self._binary or choose_server(self.data_dir)
+        with contextlib.ExitStack() as stack:
+            lock = os.open(self.data_dir / "lock", os.O_RDWR)
+            stack.callback(os.close, lock)
+            self._acquire(lock)
+            # A socket's path has at most 107 bytes. The data directory and TMPDIR may be longer.
+            socket_dir = tempfile.mkdtemp(prefix="codemojex-", dir="/tmp")
+            stack.callback(shutil.rmtree, socket_dir, ignore_errors=True)
+            self.url = f"unix://{socket_dir}/valkey.sock"
+            os.truncate(lock, 0)
+            os.pwrite(lock, f"{os.getpid()}\n{self.url}".encode(), 0)
+            self._process = stack.enter_context(self._start(binary, lock))
+            stack.callback(self._process.terminate)
+            self._wait_until_ready(self._process)
+            self._stack = stack.pop_all()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    def _acquire(self, lock: int) -> None:
+        """Lock the data directory."""
+        # The server of a killed process may still be shutting down.
+        deadline_s = time.monotonic() + _LOCK_S
+        while True:
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                if time.monotonic() > deadline_s:
+                    owner = os.pread(lock, 4_096, 0).decode().partition("\n")[0]
+                    raise ProgramError(
+                        f"process {owner} uses the data directory {self.data_dir}; stop it, or "
+                        "name another directory with --data-dir"
+                    ) from None
+                time.sleep(_POLL_S)
+            else:
+                return
+
+    def _start(self, binary: Path, lock: int) -> subprocess.Popen[bytes]:
+        method = "prctl" if sys.platform == "linux" else "stdin"
+        command = [sys.executable, "-I", "-S", str(_GUARD), method, str(os.getpid()), str(binary)]
+        for name, value in self._options.items():
+            command += [f"--{name}", value]
+        command += ["--unixsocket", self.url.removeprefix("unix://")]
+        with self._log.open("wb") as log:
+            return subprocess.Popen(  # noqa: S603 - our own command
+                command,
+                stdin=subprocess.PIPE,
+                stdout=log,
+                stderr=log,
+                pass_fds=(lock,),  # if this process is killed, the server still has to shut down
+                start_new_session=True,  # Ctrl-C must not end the server before this process
+            )
+
+    def _wait_until_ready(self, process: subprocess.Popen[bytes]) -> None:
+        deadline_s = time.monotonic() + _START_S
+        with Redis.from_url(self.url, retry=Retry(NoBackoff(), 0), socket_timeout=1) as client:
+            while process.poll() is None and time.monotonic() < deadline_s:
+                try:
+                    client.ping()
+                except BusyLoadingError:  # still loading the append-only file
+                    deadline_s = time.monotonic() + _START_S
+                except RedisError:
+                    time.sleep(_POLL_S)
+                else:
+                    return
+        raise ProgramError(f"the embedded Valkey did not start; {self.read_log_end()}")
+
+    def read_log_end(self) -> str:
+        """Return the path and the last lines of the server's log, for an error message."""
+        lines = self._log.read_text(errors="replace").splitlines()[-5:]
+        return f"its log {self._log} ends: {' | '.join(lines) or '(empty)'}"
+
+
+def save_snapshot(data_dir: Path, url: str) -> Path:
+    """Let the running server write its present data into a new file, and return the file."""
+    with Redis.from_url(url) as client:
+        snapshots = client.info("persistence")["rdb_saves"]
+        client.bgsave(schedule=True)
+        while True:
+            state = client.info("persistence")
+            if state["rdb_saves"] > snapshots and not state["rdb_bgsave_in_progress"]:
+                break
+            time.sleep(_POLL_S)
+    if state["rdb_last_bgsave_status"] != "ok":
+        raise ProgramError(f"the embedded Valkey can't write to {data_dir}; is the disk full?")
+    return data_dir / "dump.rdb"
+
+
+def place_snapshot(data_dir: Path, snapshot: IO[bytes]) -> None:
+    """Write a snapshot where a new server looks for its append-only file."""
+    folder = data_dir / "appendonlydir"
+    folder.mkdir(parents=True)
+    with (folder / "appendonly.aof.1.base.rdb").open("wb") as base:
+        shutil.copyfileobj(snapshot, base)
+    manifest = "file appendonly.aof.1.base.rdb seq 1 type b\n"
+    (folder / "appendonly.aof.manifest").write_text(manifest)
+
+
+def make_data_dir(path: Path) -> None:
+    """Create the data directory with its lock file."""
+    try:
+        path.mkdir(parents=True, exist_ok=True)
+        (path / "lock").touch()
+    except OSError as error:
+        raise ProgramError(
+            f"cannot write the data directory {path}: {error.strerror}; make it writable, or name "
+            "another in CODEMOJEX_DATA_DIR"
+        ) from None
+
+
+def choose_server(data_dir: Path) -> Path:
+    """Return the server for a data directory, and download it if necessary.
+
+    If the download fails, a new directory gets a server from PATH and stays with it, because
+    versions cannot always read each other's files.
+
+    Raises:
+        ProgramError: no server is known to be able to read the directory.
+    """
+    choice = data_dir / "server-path"
+    if choice.exists():
+        binary = Path(choice.read_text().strip())
+        if not binary.is_file():
+            raise ProgramError(
+                f"{data_dir} was written by {binary}, which is gone; install it again, or name "
+                "its replacement in CODEMOJEX_VALKEY_SERVER"
+            )
+        return binary
+    try:
+        return VALKEY.install() / "valkey-server"
+    except InstallError as error:
+        problem = f"cannot download Valkey ({error})"
+    if (data_dir / "appendonlydir").exists():
+        raise ProgramError(
+            f"{problem}; check the network, or install Valkey {VALKEY.versions} for the data in "
+            f"{data_dir} (`sudo apt install valkey-server`, `brew install valkey`) and set "
+            "CODEMOJEX_VALKEY_SERVER=valkey-server"
+        )
+    installed = _find_server_on_path()
+    if installed is None:
+        raise ProgramError(
+            f"{problem}; check the network, set REDIS_URL, or run `sudo apt install redis-server` "
+            "or `brew install valkey`"
+        )
+    choice.write_text(f"{installed}\n")
+    sys.stderr.write(f"codemojex: {problem}; {data_dir} uses {installed} from now on\n")
+    return installed
+
+
+def _find_server_on_path() -> Path | None:
+    for name in ("valkey-server", "redis-server"):
+        path = shutil.which(name)
+        if path is None:
+            continue
+        major = re.search(r" v=(\d+)", read_version(path))
+        if major and int(major[1]) >= _MIN_MAJOR_VERSION:
+            return Path(path).absolute()
+    return None
+
+
+def find_running_valkey(data_dir: Path) -> str | None:
+    """Return the address of the server that another process runs in ``data_dir``, or None."""
+    try:
+        with (data_dir / "lock").open() as lock:
+            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return (data_dir / "lock").read_text().partition("\n")[2]
+    except OSError:
+        return None
+    return None
+
+
+if __name__ == "__main__":  # `make setup` downloads the server ahead of the first start
+    try:
+        VALKEY.install()
+    except InstallError as error:
+        sys.stderr.write(f"codemojex: cannot download Valkey ({error}); the start tries again\n")

@@ -1,0 +1,1 @@
+"""Receives and handles Telegram updates."""

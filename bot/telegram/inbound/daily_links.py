@@ -1,0 +1,70 @@
+"""Links from groups to the code of the day: each leads one member to the own private chat.
+
+A link is ``https://t.me/BOT?start=d20808-0KHTOWnGLuC-...``, with the day, the digits of the chat,
+and a signature for the account that pressed the key.
+"""
+
+import hmac
+import re
+from typing import Final
+
+from telegram import Bot
+
+from bot.signing import sign
+from bot.telegram.links import TODAY, link_start
+from bot.telegram.members import has_left
+from engine.game.days import day_of
+from engine.game.messages import Reason, Refusal
+from engine.ids import CHAT, ChatId
+from engine.service.core.context import Outcome, Services
+from engine.service.core.requests import Request, refuse
+from engine.service.daily.rounds import open_daily
+from engine.store.rooms import find_chat_ref, find_room
+
+_START: Final = re.compile(r"/start d(\d{1,7})-([0-9A-Za-z]{11})-([0-9a-f]{32})", re.ASCII)
+
+
+class DailyLinks:
+    def __init__(self, services: Services, bot: Bot) -> None:
+        self._services = services
+        self._bot = bot
+
+    async def write(self, request: Request) -> str:
+        """Write the link for a member of a group who pressed the key *Today's code*."""
+        async with self._services.database.reading() as sql:
+            room = await find_room(sql, request.place)
+        word = TODAY
+        if room is not None:
+            day = day_of(self._services.clock.now_ms())
+            digits = room.chat.removeprefix(CHAT)
+            word = f"d{day}-{digits}-{self._sign(day, digits, request)}"
+        return link_start(self._bot.username, word)
+
+    async def follow(self, request: Request, text: str) -> Outcome | Refusal | None:
+        """Open the code of the day for a player who followed a link to the own private chat.
+
+        Returns None if ``text`` is no such link.
+        """
+        found = _START.fullmatch(text)
+        if found is None or not request.place.is_private:
+            return None
+        day, digits, signature = found.groups()
+        if not hmac.compare_digest(signature, self._sign(int(day), digits, request)):
+            return await refuse(self._services, request, Refusal(Reason.LINK_OF_ANOTHER))
+        if int(day) != day_of(self._services.clock.now_ms()):
+            return await refuse(self._services, request, Refusal(Reason.OLD_LINK))
+        chat = ChatId(CHAT + digits)
+        async with self._services.database.reading() as sql:
+            chat_ref = await find_chat_ref(sql, chat)
+        account_ref = request.account_ref
+        if (
+            chat_ref is None
+            or account_ref is None
+            or await has_left(self._bot, chat_ref, account_ref)
+        ):
+            return await refuse(self._services, request, Refusal(Reason.LEFT_CHAT))
+        return await open_daily(self._services, request, chat)
+
+    def _sign(self, day: int, digits: str, request: Request) -> str:
+        key = self._bot.token.encode()
+        return sign(key, "daily", f"{day} {digits} {request.account_ref}")

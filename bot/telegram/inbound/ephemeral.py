@@ -1,0 +1,79 @@
+"""Answers that only one member of a group sees, so that they don't fill the chat.
+
+Telegram calls such commands and messages ephemeral. It takes an answer for 15 seconds, and may lose
+it if the player is offline. So these answers aren't kept in the outbox.
+"""
+
+import asyncio
+import time
+from typing import Final
+
+import structlog
+from telegram import Bot, Message
+from telegram.constants import ParseMode
+from telegram.error import RetryAfter, TelegramError
+from telegram.ext.filters import MessageFilter
+
+from bot.telegram.api import retry_after_s
+from bot.telegram.rate_limiter import CallLimits
+from engine.game.model import Place
+
+_LONGEST_WAIT_S: Final = 12
+
+_log = structlog.get_logger(__name__)
+
+
+class EphemeralFilter(MessageFilter):
+    """Matches ephemeral messages. Their fields are newer than the library."""
+
+    def filter(self, message: Message) -> bool:
+        return "ephemeral_message_id" in message.api_kwargs
+
+
+class EphemeralAnswers:
+    """Sends answers to ephemeral commands, each as soon as its chat can take a message."""
+
+    def __init__(self, bot: Bot, limits: CallLimits) -> None:
+        self._bot = bot
+        self._limits = limits
+        self._newest: dict[tuple[int, int], int] = {}
+        """The newest command of each player in a chat whose answer isn't sent yet."""
+
+    async def send(self, place: Place, account_ref: int, command: Message, html: str) -> None:
+        """Answer a command, unless its player sends another one before the chat can take it."""
+        player = (place.chat_ref, account_ref)
+        command_id = command.api_kwargs["ephemeral_message_id"]
+        self._newest[player] = command_id
+        latest_s = time.monotonic() + _LONGEST_WAIT_S
+        while self._newest.get(player) == command_id:
+            wait_ms = await self._try_to_send(place, account_ref, command_id, html)
+            if not wait_ms or time.monotonic() > latest_s:
+                break
+            await asyncio.sleep(wait_ms / 1_000)
+        if self._newest.get(player) == command_id:
+            del self._newest[player]
+
+    async def _try_to_send(self, place: Place, account_ref: int, command_id: int, html: str) -> int:
+        """Send an answer. Returns 0, or after how many ms the chat can take it."""
+        wait_ms = await self._limits.reserve_call(place, goes_first=False)
+        if wait_ms:
+            return wait_ms
+        try:
+            await self._bot.send_message(
+                place.chat_ref,
+                html,
+                parse_mode=ParseMode.HTML,
+                message_thread_id=place.thread or None,
+                api_kwargs={
+                    "ephemeral_message_parameters": {"receiver_user_id": account_ref},
+                    "reply_parameters": {"ephemeral_message_id": command_id},
+                },
+            )
+        except RetryAfter as error:
+            wait_ms = int(retry_after_s(error) * 1_000)
+            await self._limits.pause_chat(place, wait_ms)
+        except TelegramError as error:
+            _log.warning("ephemeral_answer_failed", chat=place.chat_ref, error=error.message)
+        finally:
+            await self._limits.end_call(place)
+        return wait_ms

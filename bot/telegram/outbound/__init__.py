@@ -1,0 +1,1 @@
+"""Sends outbox messages to Telegram."""

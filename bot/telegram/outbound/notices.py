@@ -1,0 +1,64 @@
+"""Deletes notices from groups a minute after they were sent, also if the bot was restarted since.
+
+Notices are short messages that nobody needs later, such as "Ana paused the game". Redis keeps their
+numbers.
+"""
+
+import asyncio
+from typing import Any, Final
+
+import structlog
+from telegram import Bot
+from telegram.error import BadRequest, ChatMigrated, Forbidden, TelegramError
+
+from bot.telegram.boards import forget_message
+from engine.game.model import Place
+from engine.lanes import RedisClient
+from engine.service.core.context import Services
+from engine.service.core.tasks import repeat
+
+NOTICES: Final = "{codemojex}:notices"
+"""A sorted set of messages by when to delete them."""
+_SHOWN_MS: Final = 60_000
+_PAGE: Final = 20
+
+_log = structlog.get_logger(__name__)
+
+
+async def note_notice(redis: RedisClient, place: Place, message_id: int, now_ms: int) -> None:
+    """Remember to delete a message in a minute."""
+    notice = f"{place.chat_ref}:{place.thread}:{message_id}"
+    await redis.zadd(NOTICES, {notice: now_ms + _SHOWN_MS})
+
+
+class NoticeRemover:
+    def __init__(self, bot: Bot, services: Services) -> None:
+        self._bot = bot
+        self._services = services
+
+    async def run(self, stop: asyncio.Event) -> None:
+        await repeat(self.delete_old_notices, 1, stop)
+
+    async def delete_old_notices(self) -> None:
+        """Delete notices one after the other, which keeps the calls within Telegram's limits."""
+        redis = self._services.redis
+        now_ms = self._services.clock.now_ms()
+        notices: Any = await redis.zrange(
+            NOTICES, "-inf", now_ms, byscore=True, offset=0, num=_PAGE
+        )
+        for notice in notices:
+            is_mine = await redis.zrem(NOTICES, notice)  # another worker may have taken it
+            if is_mine:
+                chat_ref, thread, message_id = map(int, notice.split(b":"))
+                await self._delete(Place(chat_ref, thread), message_id)
+
+    async def _delete(self, place: Place, message_id: int) -> None:
+        redis = self._services.redis
+        try:
+            await self._bot.delete_message(place.chat_ref, message_id)
+        except (BadRequest, ChatMigrated, Forbidden) as error:  # also after 48 hours
+            _log.info("notice_not_deleted", chat_ref=place.chat_ref, error=error.message)
+        except TelegramError:  # try again in a minute
+            await note_notice(redis, place, message_id, self._services.clock.now_ms())
+            return
+        await forget_message(redis, place, message_id)

@@ -1,0 +1,237 @@
+"""News of rooms for the pages that this process shows.
+
+A room is read once for all its readers, at most four times a second. Each reader gets the guesses
+that are new to their page. A slow reader skips states.
+"""
+
+import asyncio
+import json
+import time
+from collections.abc import AsyncGenerator, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field, fields, replace
+from typing import Any, Final
+
+import structlog
+
+from engine.game.request_id import Source
+from engine.ids import PlayerId, RoomId, RoundId
+from engine.lanes.server import reset_pools
+from engine.retries import is_set_within
+from engine.service.core.context import Services
+from engine.service.core.errors import is_outage
+from engine.service.core.events import CHANGES
+from engine.service.play.miniapp_views import RoomView, add_own_guesses, read_room_view
+from engine.store.guesses import ListedGuess
+
+_PAUSE_S: Final = 0.25
+_LONGEST_PAUSE_S: Final = 2.0
+_RETRY_S: Final = 3.0
+_KEEP_ALIVE_S: Final = 15
+_STREAM_S: Final = 3600
+"""A stream ends after this time. The page then opens the next."""
+_SILENCE_S: Final = 6
+"""A subscription that stays silent for this time is dead. From half of it on, pings ask."""
+_WOKEN_AT_ONCE: Final = 25
+
+_log = structlog.get_logger(__name__)
+
+
+@dataclass(eq=False, slots=True)
+class _Reader:
+    """An open page, and how much of its room it has."""
+
+    has_news: asyncio.Event = field(default_factory=asyncio.Event)
+    round: RoundId | None = None
+    guesses: int = 0
+
+
+class _WatchedRoom:
+    """A room as it was read last, and its readers."""
+
+    def __init__(self) -> None:
+        self.changed = asyncio.Event()
+        self.changed.set()
+        self.readers: set[_Reader] = set()
+        self.view: RoomView | None = None
+        self.round_id: RoundId | None = None
+        self.following: asyncio.Task[None] | None = None
+        self._guesses: list[ListedGuess] = []  # of the round, in the order in which they were read
+        self._encoded: dict[int, bytes] = {}  # states by the number of guesses that they leave out
+
+    def update(self, view: RoomView) -> None:
+        round_id = view.round.id if view.round else None
+        if round_id != self.round_id:
+            self.round_id = round_id
+            self._guesses = []
+        if view.round is not None:
+            # A known guess keeps its place and gets the new name, since /deleteme changes names.
+            by_seq = {guess.seq: guess for guess in (*self._guesses, *view.round.guesses)}
+            self._guesses = list(by_seq.values())
+        self.view = view
+        self._encoded.clear()
+
+    async def wake_readers(self) -> None:
+        for number, reader in enumerate(list(self.readers), start=1):
+            reader.has_news.set()
+            if number % _WOKEN_AT_ONCE == 0:
+                await asyncio.sleep(0)  # let other requests through between a thousand readers
+
+    def lacks_guesses_for(self, reader: _Reader) -> bool:
+        """Return whether a round is new to ``reader`` and only its best guesses were read."""
+        if self.view is None or self.view.round is None or self.view.round.id == reader.round:
+            return False
+        return self.view.round.count > len(self._guesses)
+
+    def take_view_for(self, reader: _Reader) -> RoomView:
+        """Return the room with all guesses that were read. They count as delivered."""
+        reader.round = self.round_id
+        reader.guesses = len(self._guesses)
+        return self._build_view(skipped=0)
+
+    def take_news_for(self, reader: _Reader) -> bytes:
+        """Encode the room with the guesses that ``reader`` lacks. They count as delivered."""
+        if reader.round != self.round_id:
+            reader.round = self.round_id
+            reader.guesses = 0
+        if reader.guesses not in self._encoded:
+            news = self._build_view(skipped=reader.guesses)
+            self._encoded[reader.guesses] = _encode(news)
+        state = self._encoded[reader.guesses]
+        reader.guesses = len(self._guesses)
+        return state
+
+    def _build_view(self, skipped: int) -> RoomView:
+        assert self.view is not None  # noqa: S101 - readers are woken once the room was read
+        if self.view.round is None:
+            return self.view
+        news = tuple(self._guesses[skipped:])
+        return replace(self.view, round=replace(self.view.round, guesses=news))
+
+
+def _encode(view: RoomView) -> bytes:
+    return json.dumps(view, separators=(",", ":"), default=_list_fields).encode()
+
+
+def _list_fields(view: Any) -> dict[str, Any]:
+    """``dataclasses.asdict`` would copy each guess, which takes longer than reading it."""
+    return {each.name: getattr(view, each.name) for each in fields(view)}
+
+
+class RoomFeed:
+    """Listens for changes of the rooms that are watched here."""
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._rooms: dict[RoomId, _WatchedRoom] = {}
+        self._awaited: dict[Source, asyncio.Future[list[Any]]] = {}
+        self._is_closed = False
+
+    async def run(self, stop: asyncio.Event) -> None:
+        """Listen until ``stop``. Then end all streams, so that the server can end."""
+        while not stop.is_set():
+            try:
+                await self._listen(stop)
+            except Exception as error:
+                if not is_outage(error):
+                    raise
+                _log.warning("changes_unheard", error=type(error).__name__)
+                await is_set_within(stop, 1)
+        self._is_closed = True
+        for room in list(self._rooms.values()):
+            await room.wake_readers()
+
+    async def _listen(self, stop: asyncio.Event) -> None:
+        """Subscribe to changes and handle them, until ``stop`` or an error of the connection."""
+        async with self._services.redis.pubsub() as channel:
+            await channel.subscribe(CHANGES)
+            for room in self._rooms.values():
+                room.changed.set()  # it may have changed before the subscription
+            heard_at = time.monotonic()
+            while not stop.is_set():
+                message = await channel.get_message(timeout=0.5)
+                silence_s = time.monotonic() - heard_at
+                if message is not None:
+                    heard_at = time.monotonic()
+                    if message["type"] == "message":
+                        self._handle_change(message["data"])
+                elif silence_s > _SILENCE_S:
+                    # A firewall that forgets a connection closes neither end. It may have forgotten
+                    # the idle connections of the pool as well.
+                    await reset_pools(self._services.redis)
+                    raise TimeoutError
+                elif silence_s > _SILENCE_S / 2:
+                    await channel.ping()
+
+    def _handle_change(self, data: bytes) -> None:
+        rooms, scored = json.loads(data)
+        for source in self._awaited.keys() & scored.keys():
+            self._awaited.pop(source).set_result(scored[source])
+        for room_id in self._rooms.keys() & set(rooms):
+            self._rooms[room_id].changed.set()
+
+    @contextmanager
+    def expect_score(self, source: Source) -> Iterator[asyncio.Future[list[Any]]]:
+        """Give a future of the guess from ``source``, as the page lists it once it is scored."""
+        score = self._awaited.setdefault(source, asyncio.Future())
+        try:
+            yield score
+        finally:
+            self._awaited.pop(source, None)
+
+    async def watch(self, room_id: RoomId, player: PlayerId) -> AsyncGenerator[bytes, None]:
+        """Yield events for a page: the room's state after a change, a comment after a silence."""
+        room = self._rooms.setdefault(room_id, _WatchedRoom())
+        if room.following is None:
+            room.following = asyncio.create_task(self._follow(room_id, room))
+        reader = _Reader()
+        room.readers.add(reader)
+        if room.view is not None:
+            reader.has_news.set()
+        ends_at = time.monotonic() + _STREAM_S
+        try:
+            while time.monotonic() < ends_at:
+                has_news = await is_set_within(reader.has_news, _KEEP_ALIVE_S)
+                if self._is_closed:
+                    return
+                if not has_news:
+                    yield b":\n\n"
+                    continue
+                reader.has_news.clear()
+                state = await self._take_state(room, reader, player)
+                yield self._to_event(state)
+        finally:
+            room.readers.remove(reader)
+            if not room.readers:
+                room.following.cancel()
+                del self._rooms[room_id]
+
+    async def _take_state(self, room: _WatchedRoom, reader: _Reader, player: PlayerId) -> bytes:
+        if not room.lacks_guesses_for(reader):
+            return room.take_news_for(reader)
+        view = room.take_view_for(reader)
+        own_view = await add_own_guesses(self._services, view, player)
+        return _encode(own_view)
+
+    def _to_event(self, state: bytes) -> bytes:
+        """Write an event. Only the clock differs between readers, so it is put before the state."""
+        return b'data:{"now_ms":%d,%b\n\n' % (self._services.clock.now_ms(), state[1:])
+
+    async def _follow(self, room_id: RoomId, room: _WatchedRoom) -> None:
+        """Read a room after each change. The pause grows with the time that reading takes."""
+        while True:
+            await room.changed.wait()
+            room.changed.clear()
+            began_at = time.monotonic()
+            try:
+                view = await read_room_view(self._services, room_id)
+            except Exception as error:  # noqa: BLE001 - the readers wait for the next attempt
+                cause = None if is_outage(error) else error
+                _log.warning("room_unread", room=room_id, exc_info=cause)
+                room.changed.set()
+                await asyncio.sleep(_RETRY_S)
+                continue
+            read_s = time.monotonic() - began_at
+            room.update(view)
+            await room.wake_readers()
+            await asyncio.sleep(min(max(_PAUSE_S, 4 * read_s), _LONGEST_PAUSE_S))

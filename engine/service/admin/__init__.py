@@ -1,0 +1,1 @@
+"""What chat admins control."""

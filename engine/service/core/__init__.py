@@ -1,0 +1,1 @@
+"""What all services share: the context, requests and the transactional outbox."""

@@ -1,0 +1,83 @@
+"""Writes messages into the outbox, and enqueues them after the commit."""
+
+from collections.abc import Sequence
+
+import structlog
+
+from engine.game.messages import AdminAction, BoardUpdate, Message, RoundOver
+from engine.game.model import Room
+from engine.ids import MESSAGE, MessageId
+from engine.lanes import REDIS_ERRORS, Submission
+from engine.service.core.context import Services
+from engine.service.core.errors import describe_error
+from engine.store.outbox import (
+    OutgoingMessage,
+    add_messages,
+    delete_all_messages,
+    oldest_message_ms,
+)
+from engine.store.rounds import find_playing_rooms
+from engine.store.statements import Connection
+
+_log = structlog.get_logger(__name__)
+
+
+def create_message(
+    services: Services, room: Room, content: Message, reply_to: int | None = None
+) -> OutgoingMessage:
+    id_ = MessageId(services.ids.mint(MESSAGE))
+    return OutgoingMessage(id_, room.chat, room.thread, content, reply_to)
+
+
+async def write_messages(
+    services: Services, sql: Connection, room: Room, content: Message, reply_to: int | None = None
+) -> Sequence[OutgoingMessage]:
+    """Write a message. A change of the room also changes its board, which is a second message."""
+    messages = [create_message(services, room, content, reply_to)]
+    if isinstance(content, AdminAction):
+        messages.append(create_message(services, room, BoardUpdate(), reply_to))
+    await add_messages(sql, messages, services.clock.now_ms())
+    return messages
+
+
+async def enqueue_messages(services: Services, messages: Sequence[OutgoingMessage]) -> None:
+    """Put committed messages on their chats' lanes. If Redis is away, ``maintenance`` does it.
+
+    Chats with a reveal or a new board are served next. Such a chat may be held until it can take
+    another answer. That hold ends, and the messenger decides whether the chat can take the reveal.
+    """
+    if not messages:
+        return
+    submissions = [
+        Submission(message.chat, message.id, b"", hurry=_goes_first(message.content))
+        for message in messages
+    ]
+    try:
+        await services.messages.enqueue_many(submissions)
+    except (*REDIS_ERRORS, OSError) as error:
+        _log.warning("hand_over_failed", count=len(messages), error=describe_error(error))
+
+
+async def renew_boards(services: Services) -> int:
+    """Delete all unsent messages, and send a new board to each room whose round goes on.
+
+    A restored database has messages that chats got after the backup. Returns the number of boards.
+    """
+    now_ms = services.clock.now_ms()
+    async with services.database.transaction() as sql:
+        await delete_all_messages(sql)
+        rooms = await find_playing_rooms(sql, now_ms)
+        boards = [create_message(services, room, BoardUpdate(is_new=True)) for room in rooms]
+        await add_messages(sql, boards, now_ms)
+    await enqueue_messages(services, boards)
+    return len(boards)
+
+
+def _goes_first(content: Message) -> bool:
+    return isinstance(content, RoundOver) or content == BoardUpdate(is_new=True)
+
+
+async def read_oldest_message_ms(services: Services) -> int | None:
+    """Return when the oldest unsent message was written, or None if the outbox is empty."""
+    async with services.database.reading() as sql:
+        return await oldest_message_ms(sql)

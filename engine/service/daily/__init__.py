@@ -1,0 +1,1 @@
+"""The daily code and its digests."""

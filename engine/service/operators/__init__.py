@@ -1,0 +1,1 @@
+"""What operators see and change, in the CLI and the console."""

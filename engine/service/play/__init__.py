@@ -1,0 +1,1 @@
+"""Rounds and guesses, and how players see them."""

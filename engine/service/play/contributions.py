@@ -1,0 +1,39 @@
+"""Tells at the end of a round who narrowed down the code."""
+
+import asyncio
+from dataclasses import replace
+
+from engine.game.messages import Contribution, RoundOver
+from engine.game.narrowing import PlayedGuess, measure_halvings
+from engine.game.rules import find_size
+from engine.service.core.context import Services
+from engine.service.play.miniapp_views import LISTED_ON_PAGE
+from engine.store.guesses import list_oldest_guesses
+from engine.store.outbox import OutgoingMessage, save_content
+
+
+async def add_contributions(services: Services, message: OutgoingMessage) -> OutgoingMessage:
+    """Add to a reveal how much each player's guesses ruled out.
+
+    This takes some milliseconds, so it isn't done in the transaction that ended the round. The
+    outbox keeps the result: a reveal may have to wait and be tried again.
+    """
+    over = message.content
+    if not isinstance(over, RoundOver) or over.contributions:
+        return message
+    async with services.database.reading() as sql:
+        listed = await list_oldest_guesses(sql, over.round, LISTED_ON_PAGE)
+    names = {guess.player: guess.name for guess in listed}
+    guesses = [PlayedGuess(guess.player, guess.codes, guess.points) for guess in listed]
+    size = find_size(len(over.secret))
+    halvings = await asyncio.to_thread(measure_halvings, size, guesses)
+    total = sum(halvings.values())
+    contributions = []
+    for player in sorted(halvings, key=lambda player: -halvings[player]):
+        percent = round(100 * halvings[player] / total)
+        contributions.append(Contribution(names[player], percent))
+    message = replace(message, content=replace(over, contributions=tuple(contributions)))
+    if contributions:
+        async with services.database.autocommit() as sql:
+            await save_content(sql, message)
+    return message

@@ -1,0 +1,1 @@
+"""What a worker process runs: scoring, delivery and maintenance."""

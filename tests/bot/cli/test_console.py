@@ -1,0 +1,63 @@
+"""``codemojex console`` prints a link that works."""
+
+from __future__ import annotations
+
+import socket
+import time
+from pathlib import Path
+from subprocess import Popen
+
+import httpx
+import pytest
+
+from bot.web.console.access import Grant
+from tests.bot.cli import program
+from tests.bot.telegram.conftest import RunBot
+from tests.bot.web.console.client import SETTINGS
+from tests.support.waiting import wait_until
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+async def test_a_polling_bot_serves_the_link_and_an_open_stream_delays_no_stop(
+    program_server: Popen[str], run_bot: RunBot, tmp_path: Path
+) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    address = f"http://127.0.0.1:{port}/console/"
+    async with httpx.AsyncClient(base_url=address) as client:
+        async with run_bot(listen=f"127.0.0.1:{port}") as settings:
+            environment = {"TELEGRAM_TOKEN": settings.token, "CODEMOJEX_LISTEN": f"0.0.0.0:{port}"}
+            done = await program.run(program_server, tmp_path, environment, "console")
+            token = done.out.strip().removeprefix(f"{address}enter#")
+            await wait_until(lambda: is_listening(port), "the bot listens")
+            await client.get("session", headers={"authorization": f"Bearer {token}"})
+            stream = await client.send(client.build_request("GET", "rooms-stream"), stream=True)
+            assert stream.status_code == 200
+            stopping_s = time.monotonic()
+        assert time.monotonic() - stopping_s < 4, "the server waits 5 s for open requests"
+        await stream.aread()  # raises if the stream was cut off
+
+
+async def test_a_link_has_the_public_address_and_lasts_a_day(
+    program_server: Popen[str], tmp_path: Path
+) -> None:
+    environment = {"TELEGRAM_TOKEN": SETTINGS.token, "CODEMOJEX_PUBLIC_URL": "https://a.org/game/"}
+    arguments = ("console", "--read-only", "--name", "Zoë")
+    done = await program.run(program_server, tmp_path, environment, *arguments)
+    token = done.out.strip().removeprefix("https://a.org/game/console/enter#")
+    grant = Grant.from_token(SETTINGS.page_key, token)
+    assert (grant.name, grant.is_reader) == ("Zoë", True)
+    assert grant.expires_s - time.time() == pytest.approx(86_400, abs=60)
+
+
+async def test_without_an_address_the_setting_is_named(
+    program_server: Popen[str], tmp_path: Path
+) -> None:
+    done = await program.run(program_server, tmp_path, {"TELEGRAM_TOKEN": "1:test"}, "console")
+    assert (done.code, done.out) == (2, "")
+    assert "set CODEMOJEX_LISTEN" in done.error

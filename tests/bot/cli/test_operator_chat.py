@@ -1,0 +1,58 @@
+"""``codemojex up`` with CODEMOJEX_OPERATOR_CHAT."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from subprocess import Popen
+
+import pytest
+from redis import Redis
+
+from bot.runtime.valkey import find_running_valkey
+from tests.bot.cli.program import run
+from tests.bot.telegram.conftest import RunBot
+from tests.support.fake_telegram import FakeTelegram
+from tests.support.waiting import wait_until
+
+
+def create_environment(telegram: FakeTelegram, chat_number: int) -> dict[str, str]:
+    return {
+        "TELEGRAM_TOKEN": telegram.token,
+        "CODEMOJEX_TELEGRAM_API": telegram.url,
+        "CODEMOJEX_LOG_LEVEL": "error",
+        "CODEMOJEX_OPERATOR_CHAT": str(chat_number),
+    }
+
+
+async def test_an_account_that_never_started_the_bot_stops_the_start(
+    program_server: Popen[str], telegram: FakeTelegram, tmp_path: Path
+) -> None:
+    environment = create_environment(telegram, telegram.user("Olga").id)
+    done = await run(program_server, tmp_path, environment, "up")
+    (line,) = done.error.splitlines()
+    assert done.code == 2
+    assert "CODEMOJEX_OPERATOR_CHAT" in line
+    assert "send /start to @codemojex_bot" in line
+
+
+@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+async def test_the_end_of_the_embedded_valkey_is_reported_and_over_after_a_start(
+    program_server: Popen[str],
+    telegram: FakeTelegram,
+    run_bot: RunBot,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    chat = telegram.private(telegram.user("Olga"))
+    home = tmp_path / ".data/telegram"
+    environment = create_environment(telegram, chat.id)
+    up = asyncio.create_task(run(program_server, tmp_path, environment, "up"))
+    await wait_until(lambda: telegram.calls["getUpdates", 200], "the bot polls")
+    with Redis.from_url(str(find_running_valkey(home))) as valkey:
+        valkey.shutdown()
+    assert (await up).code == 1
+    await chat.wait_for("The embedded Valkey ended")
+    monkeypatch.setattr("bot.monitoring.notifier.CHECK_S", 0.1)
+    async with run_bot(operator_chat=chat.id, data_dir=home):
+        await chat.wait_for("Over: Redis doesn't answer.")

@@ -1,0 +1,157 @@
+"""The embedded Valkey keeps all answered writes, and ends with the process that started it."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import resource
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import cast
+
+import pytest
+from redis.asyncio import Redis as AsyncRedis
+from redis.asyncio.retry import Retry
+from redis.backoff import NoBackoff
+from redis.exceptions import RedisError
+
+from bot.errors import ProgramError
+from bot.runtime import valkey, valkey_guard
+from bot.runtime.valkey import EmbeddedValkey, choose_server, find_running_valkey
+from tests.support.waiting import wait_until
+
+OWNER = """
+import sys
+from pathlib import Path
+from bot.runtime.valkey import EmbeddedValkey
+with EmbeddedValkey(Path(sys.argv[1])) as server:
+    print(server.pid, flush=True)
+    sys.stdin.read()
+"""
+
+
+@pytest.fixture
+def owner(tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
+    """Another process with a server in ``tmp_path``. It prints the server's pid first."""
+    command = [sys.executable, "-c", OWNER, str(tmp_path)]
+    with subprocess.Popen(
+        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    ) as process:
+        yield process
+        process.kill()
+
+
+def is_running(pid: int) -> bool:
+    try:
+        os.kill(pid, 0)
+    except ProcessLookupError:
+        return False
+    stat = Path(f"/proc/{pid}/stat")
+    return not stat.exists() or stat.read_text().rpartition(")")[2].split()[0] != "Z"
+
+
+async def write_until_it_ends(server: EmbeddedValkey, end: Callable[[int], object]) -> set[bytes]:
+    """Call ``end`` with the server's pid while 50 clients write. Return the answered keys."""
+    answered: set[bytes] = set()
+
+    async def write(client: AsyncRedis, number: int) -> None:
+        try:
+            for count in range(1_000_000):
+                key = f"{number}:{count}"
+                await client.set(key, "x" * 100)
+                answered.add(key.encode())
+        except (RedisError, OSError):
+            pass
+
+    async with AsyncRedis.from_url(server.url, retry=Retry(NoBackoff(), 0)) as client:
+        writers = [asyncio.create_task(write(client, number)) for number in range(50)]
+        await wait_until(lambda: len(answered) > 1_000, "the load is on")
+        assert server.pid is not None
+        end(server.pid)
+        await asyncio.gather(*writers)
+    await wait_until(lambda: server.pid is None, "the server has ended")
+    return answered
+
+
+async def read_keys(server: EmbeddedValkey) -> set[bytes]:
+    async with AsyncRedis.from_url(server.url) as client:
+        return set(cast("list[bytes]", await client.keys()))
+
+
+async def test_a_server_that_is_killed_under_load_keeps_all_that_it_answered(
+    tmp_path: Path,
+) -> None:
+    answered: set[bytes] = set()
+    for _ in range(3):
+        with EmbeddedValkey(tmp_path) as server:
+            assert answered <= await read_keys(server)
+            answered |= await write_until_it_ends(server, lambda pid: os.kill(pid, signal.SIGKILL))
+    with EmbeddedValkey(tmp_path) as server:
+        assert answered <= await read_keys(server)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux limits another process")
+async def test_a_server_whose_disk_is_full_ends_and_goes_on_once_there_is_room(
+    tmp_path: Path,
+) -> None:
+    binary = tmp_path / "server"  # a full disk refuses writes, and sends no signal as a limit does
+    binary.write_text(f"#!/bin/sh\ntrap '' XFSZ\nexec '{choose_server(tmp_path)}' \"$@\"\n")
+    binary.chmod(0o700)
+    with EmbeddedValkey(tmp_path / "data", binary=binary) as server:
+        limits = 1, resource.RLIM_INFINITY
+        answered = await write_until_it_ends(
+            server, lambda pid: resource.prlimit(pid, resource.RLIMIT_FSIZE, limits)
+        )
+        assert "AOF" in (tmp_path / "data" / "valkey.log").read_text()
+    with EmbeddedValkey(tmp_path / "data") as server:
+        assert answered <= await read_keys(server)
+
+
+async def test_a_killed_process_takes_its_server_with_it(
+    tmp_path: Path, owner: subprocess.Popen[str]
+) -> None:
+    assert owner.stdout is not None
+    pid = int(owner.stdout.readline())
+    url = find_running_valkey(tmp_path)
+    assert url is not None
+    async with AsyncRedis.from_url(url) as client:
+        await client.set("kept", "yes")
+    owner.kill()
+    with EmbeddedValkey(tmp_path) as successor:  # at once, as a user would start it
+        assert await read_keys(successor) == {b"kept"}
+        assert not is_running(pid)
+    assert find_running_valkey(tmp_path) is None
+
+
+def test_a_directory_has_one_owner(
+    tmp_path: Path, owner: subprocess.Popen[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert owner.stdout is not None
+    owner.stdout.readline()
+    monkeypatch.setattr(valkey, "_LOCK_S", 0.0)
+    with pytest.raises(ProgramError, match=rf"process {owner.pid} uses .*{tmp_path};"):
+        EmbeddedValkey(tmp_path).__enter__()
+
+
+def test_what_keeps_it_from_starting_is_said_in_one_line(tmp_path: Path) -> None:
+    with pytest.raises(ProgramError, match=r"its log .* ends: .*not-a-number"):
+        EmbeddedValkey(tmp_path, options={"databases": "not-a-number"}).__enter__()
+    (tmp_path / "file").touch()
+    with pytest.raises(ProgramError, match=r"cannot write .*/file: .*DATA_DIR"):
+        EmbeddedValkey(tmp_path / "file").__enter__()
+    with EmbeddedValkey(tmp_path):
+        pass  # neither left the directory locked
+
+
+async def test_where_the_kernel_cannot_end_the_server_a_guard_does(tmp_path: Path) -> None:
+    command = ["/bin/sh", "-c", f"echo $$ > {tmp_path}/pid; exec sleep 60"]
+    guard = [sys.executable, valkey_guard.__file__, "stdin", "0", *command]
+    with subprocess.Popen(guard, stdin=subprocess.PIPE):  # noqa: ASYNC220 - starts at once
+        written = tmp_path / "pid"
+        pid = int(
+            await wait_until(lambda: written.exists() and written.read_text(), "the command runs")
+        )
+    assert not is_running(pid)

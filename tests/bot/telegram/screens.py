@@ -1,0 +1,217 @@
+"""Draws chats with the bot's real messages into ``docs/screens``: ``make screens``."""
+
+from __future__ import annotations
+
+import asyncio
+import html
+import random
+import re
+from pathlib import Path
+from typing import Final
+
+from playwright.async_api import Browser
+from pydantic import SecretStr
+
+from bot.cli.serve import serve_telegram
+from bot.settings import Settings
+from bot.texts.render import Writer
+from engine.game.themes import THEMES
+from tests.bot.telegram.guessing import read_round, start_round, tap
+from tests.support.browser import SCREENS, fill_screens, open_browser
+from tests.support.fake_telegram import Chat, FakeTelegram, Message, User
+
+STYLE: Final = Path(__file__).with_suffix(".css").read_text(encoding="utf-8")
+_KEYBOARD: Final = " ".join((*THEMES["fruits"].emoji, *THEMES["animals"].emoji))
+_TIME: Final = re.compile(r"<tg-time[^>]*>(.*?)</tg-time>")
+
+
+def draw(message: Message, viewer: User) -> str:
+    """A message with its buttons, as a client shows them."""
+    content = _TIME.sub(r"\1", message.html) or html.escape(message.text)
+    if message.reply_to:
+        content = f"<cite>{html.escape(message.reply_to.text)}</cite>{content}"
+    if message.sender and message.sender is not viewer:
+        content = f"<h6>{html.escape(message.sender.first_name)}</h6>{content}"
+    rows = [
+        "".join(
+            f'<a class="{button.get("style", "")}">{html.escape(button["text"])}</a>'
+            for button in row
+        )
+        for row in message.keyboard
+    ]
+    kind = "mine" if message.sender is viewer else "keys" if rows else ""
+    keys = "".join(f"<nav>{row}</nav>" for row in rows)
+    return f'<section class="{kind}"><article>{content}</article>{keys}</section>'
+
+
+async def take(
+    browser: Browser,
+    name: str,
+    chat: Chat,
+    viewer: User,
+    *,
+    toast: str = "",
+    last: int = 100,
+    has_keyboard: bool = False,
+) -> None:
+    """Draw a chat's last messages, and a toast above them.
+
+    ``has_keyboard``: draw them as a small phone shows them while its emoji keyboard is open.
+    """
+    messages = [
+        message for message in chat.messages.values() if message.text and not message.is_deleted
+    ][-last:]
+    title, members = (chat.title, f"{len(chat.members) - 1} members, 1 bot")
+    if chat.kind == "private":
+        title, members = "Codemojex", "bot"
+    aside = f"<aside>{html.escape(toast)}</aside>" if toast else ""
+    width, height = (360, 640) if has_keyboard else (390, 200)
+    page = await browser.new_page(
+        viewport={"width": width, "height": height}, device_scale_factor=2
+    )
+    footer = f"<footer>{_KEYBOARD}</footer>" if has_keyboard else ""
+    await page.set_content(
+        f"<!doctype html><meta charset=utf-8><style>{STYLE}</style>"
+        f"<header>{html.escape(title)}<small>{members}</small></header>{aside}"
+        f"<main>{''.join(draw(message, viewer) for message in messages)}</main>{footer}"
+    )
+    await page.screenshot(path=SCREENS / f"{name}.png", full_page=not has_keyboard)
+    await page.close()
+
+
+async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) -> None:
+    """Play in a group and in a private chat, and take pictures on the way."""
+    async with FakeTelegram(is_unlimited=True) as telegram, open_browser() as browser:
+        telegram.has_mini_app = True
+        bot = settings.model_copy(
+            update={
+                "telegram_token": SecretStr(telegram.token),
+                "telegram_api": telegram.url,
+                "database_url": SecretStr(f"sqlite:///{settings.data_dir}/screens.sqlite"),
+                "public_url": "http://127.0.0.1:18090",
+                "listen": "127.0.0.1:18090",
+            }
+        )
+        running = asyncio.create_task(
+            serve_telegram(bot, redis_url, stop, is_bot=True, is_worker=True)
+        )
+        ana, ben, mira, theo = (telegram.user(name) for name in ("Ana", "Ben", "Mira", "Theo"))
+        group = telegram.supergroup("Friday Friends", ana, ben, mira, theo)
+        await group.set_status(telegram.bot, "member")
+        await group.wait_for("Welcome")
+        await start_round(bot, group, ana, "normal fruits")
+        await take(browser, "chat-opening", group, ben)
+        round_, rng = await read_round(bot, group), random.Random(5)
+        secret, keys = round_.theme.emoji_of(round_.secret), round_.theme.emoji_of(round_.keyboard)
+        for number, player in enumerate((theo, mira, ben, ana, ben, mira, ana)):
+            guess = list(secret)
+            for _ in range(max(1, 6 - number)):
+                guess[rng.randrange(5)] = rng.choice(
+                    [emoji for emoji in keys if emoji not in guess]
+                )
+            await tap(group, player, *guess, "Guess")
+        await group.wait_for("7 guesses")
+        typed = [secret[0], secret[2], secret[1], *secret[3:]]
+        await group.send(ben, "".join(typed))
+        await group.wait_for("8 guesses")
+        toast = await tap(group, mira, *secret[:3])
+        await take(browser, "chat-board", group, ben, toast=toast, last=2)
+        names = (
+            "Noor",
+            "Emil",
+            "Zoe",
+            "Ravi",
+            "Lena",
+            "Sam",
+            "Yuki",
+            "Otto",
+            "Pia",
+            "Max",
+            "Ida",
+            "Juan",
+        )
+        people = [telegram.user(name) for name in names]
+        for _ in range(4):
+            guesses = [rng.sample(keys, 5) for _ in people]
+            await asyncio.gather(
+                *(group.send(one, "".join(it)) for one, it in zip(people, guesses, strict=True))
+            )
+        await group.wait_for("by 12 players")
+        await take(browser, "chat-busy", group, ben, last=3)
+        await tap(group, mira, *secret[3:], "Guess")
+        await group.wait_for("cracked it")
+        await take(browser, "chat-reveal", group, ben, last=1)
+        await take(browser, "chat-reveal-keyboard", group, ben, has_keyboard=True)
+        private = telegram.private(ana)
+        await private.send(ana, "/start")
+        await private.wait_for("Welcome")
+        await private.send(ana, "hello?")
+        await private.wait_for("/newgame")
+        await private.send(ana, "/rules")
+        await private.wait_for("The rules")
+        await take(browser, "chat-private", private, ana)
+        await photograph_daily(browser, bot, group, telegram.private(mira), mira)
+        await photograph_language(browser, bot, telegram, "ar")
+        await photograph_language(browser, bot, telegram, "ru")
+        stop.set()
+        await running
+
+
+async def photograph_language(
+    browser: Browser, bot: Settings, telegram: FakeTelegram, language: str
+) -> None:
+    """Play a round in a group that speaks a language, and take pictures of its messages."""
+    writer = Writer(language)
+    lina = telegram.user("Lina", language_code=language)
+    group = telegram.supergroup("Codemojex", lina, telegram.user("Omar"))
+    await group.set_status(telegram.bot, "member")
+    await group.send(lina, "/newgame normal fruits")
+    board = await group.wait_for(writer.text("board_empty"))
+    await take(browser, f"chat-{language}-opening", group, lina)
+    round_ = await read_round(bot, group)
+    secret = round_.theme.emoji_of(round_.secret)
+    toast = ""
+    for guess in (reversed(secret), (*secret[1:], secret[0])):
+        for label in (*guess, writer.text("key_guess")):
+            press = await group.press(lina, board, label)
+            toast = await press.answer
+    await group.wait_for(writer.text("guesses", 2))
+    await take(browser, f"chat-{language}-board", group, lina, toast=toast, last=1)
+    await group.send(lina, "".join(secret))
+    await group.wait_for(writer.text("secret_was", code=""))
+    await group.send(lina, "/help")
+    await group.wait_for(writer.text("command_help"))
+    await take(browser, f"chat-{language}", group, lina, last=3)
+
+
+async def photograph_daily(
+    browser: Browser, bot: Settings, group: Chat, private: Chat, player: User
+) -> None:
+    """Solve the code of the day, and take pictures of the way there."""
+    await group.send(player, "/today")
+    invitation = await group.wait_for("a new code every day")
+    await take(browser, "daily-key", group, player, last=2)
+    press = await group.press(player, invitation, "Today's code")
+    await press.answer
+    await private.send(player, f"/start {press.url.partition('?start=')[2]}")
+    await private.wait_for("You have 8 guesses")
+    await take(browser, "daily-opening", private, player, last=1)
+    daily = await read_round(bot, private)
+    one, two, three, four = daily.theme.emoji_of(daily.secret)
+    wrong = [emoji for emoji in daily.theme.emoji_of(daily.keyboard) if emoji not in daily.secret]
+    guesses = (
+        (wrong[0], wrong[1], wrong[2], one),
+        (wrong[3], two, one, wrong[4]),
+        (two, one, three, wrong[5]),
+    )
+    for number, guess in enumerate(guesses, start=1):
+        await tap(private, player, *guess, "Guess")
+        await private.wait_for(f"{number} of 8")
+    await take(browser, "daily-board", private, player, last=1)
+    await tap(private, player, one, two, three, four, "Guess")
+    await private.wait_for("You cracked today's code")
+    await take(browser, "daily-solved", private, player, last=1)
+
+
+if __name__ == "__main__":
+    fill_screens(photograph)

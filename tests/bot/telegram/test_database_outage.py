@@ -1,0 +1,32 @@
+"""A bot whose connections to PostgreSQL go silent, while new connections work."""
+
+import asyncpg
+import pytest
+from pydantic import SecretStr
+from sqlalchemy import make_url
+
+from engine.store.postgres import CONNECT_ARGS
+from tests.bot.telegram.conftest import RunBot
+from tests.bot.telegram.guessing import start_round
+from tests.support.fake_telegram import Chat, User
+from tests.support.servers.postgres import PostgresServer
+from tests.support.servers.proxy import Proxy
+
+
+@pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
+async def test_guess_is_answered_within_10_s_although_a_silent_connection_locks_its_round(
+    run_bot: RunBot, postgres: PostgresServer, migrated_database_url: str, group: Chat, ana: User
+) -> None:
+    name = make_url(migrated_database_url).database
+    async with Proxy(postgres.socket_path) as proxy:
+        url = SecretStr(f"postgresql://postgres@127.0.0.1:{proxy.port}/{name}")
+        async with run_bot(database_url=url) as bot:
+            _, wrong = await start_round(bot, group, ana)
+            other_worker = await asyncpg.connect(
+                url.get_secret_value(), server_settings=CONNECT_ARGS["server_settings"]
+            )
+            await other_worker.execute("BEGIN; SELECT id FROM rounds FOR NO KEY UPDATE")
+            proxy.stall()
+            await group.send(ana, wrong)
+            await group.wait_for("best so far", timeout_ms=10_000)
+            other_worker.terminate()

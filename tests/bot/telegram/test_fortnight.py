@@ -1,0 +1,140 @@
+"""Five friends solve the code of the day for a fortnight.
+
+``pytest -s tests/bot/telegram/test_fortnight.py`` prints what their group hears in the mornings.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator
+from itertools import islice, permutations
+
+import pytest
+
+from bot.settings import Settings
+from engine.game.days import DAY_MS
+from engine.service.core.context import QueueClock
+from engine.service.daily import digests
+from engine.service.workers import maintenance
+from tests.bot.telegram.conftest import RunBot
+from tests.bot.telegram.guessing import live_boards, read_round
+from tests.support.fake_telegram import FakeTelegram, Message, User
+from tests.support.waiting import wait_until
+
+_ISOLATES = str.maketrans("", "", "\u2068\u2069")
+_NAMES = ("Ana", "Ben", "Mira", "Theo", "Zoe")
+# The guesses of each friend on each day. 9: eight wrong guesses. A dot: the friend doesn't play.
+_FORTNIGHT = (
+    "45...",
+    "3.46.",
+    "54394",
+    "4.4..",
+    ".....",
+    "6.5.4",
+    "35.4.",
+    ".4657",
+    ".....",
+    ".....",
+    "3..5.",
+    "44.3.",
+    "...9.",
+    "54625",
+)
+
+
+class Clock:
+    """The time of all processes. Tests move it forward."""
+
+    def __init__(self) -> None:
+        self._passed_ms = 0
+        self._read = QueueClock.now_ms
+
+    def read(self, clock: QueueClock) -> int:
+        return self._read(clock) + self._passed_ms
+
+    def go_to(self, hour: int) -> None:
+        """Go to the next full hour of this number, in UTC."""
+        now_ms = int(time.time() * 1_000) + self._passed_ms
+        self._passed_ms += (hour * 3_600_000 - now_ms) % DAY_MS
+
+
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
+    clock = Clock()
+
+    def read(queue_clock: QueueClock) -> int:
+        return clock.read(queue_clock)
+
+    monkeypatch.setattr(QueueClock, "now_ms", read)
+    return clock
+
+
+@pytest.fixture
+async def telegram() -> AsyncIterator[FakeTelegram]:
+    """Bears guesses of a day within a second."""
+    async with FakeTelegram(is_unlimited=True) as telegram:
+        yield telegram
+
+
+class Friends:
+    """Friends and their group, where a key leads to the code of the day."""
+
+    def __init__(self, telegram: FakeTelegram, bot: Settings) -> None:
+        self._telegram = telegram
+        self._bot = bot
+        self.users = [telegram.user(name) for name in _NAMES]
+        self.group = telegram.supergroup("Friday Friends", *self.users)
+
+    async def play(self, guesses_of_each: str) -> None:
+        """Let friends play the code of a day."""
+        playing = []
+        for user, guesses in zip(self.users, guesses_of_each, strict=True):
+            if guesses != ".":
+                playing.append(self._play_alone(user, int(guesses)))
+        await asyncio.gather(*playing)
+
+    async def _play_alone(self, user: User, guesses: int) -> None:
+        message = next(sent.message for sent in self.group.sent)
+        press = await self.group.press(user, message, "Today's code")
+        await asyncio.wait_for(press.answer, 10)
+        private = self._telegram.private(user)
+        results = len([sent for sent in private.sent if "The next code comes" in sent.text])
+        await private.send(user, f"/start {press.url.partition('?start=')[2]}")
+        await wait_until(lambda: live_boards(private), "the code is open")
+        daily = await read_round(self._bot, private)
+        codes = permutations(daily.keyboard, daily.size.places)
+        wrong = [code for code in islice(codes, 9) if code != daily.secret]
+        for code in [*wrong[: guesses - 1], daily.secret][:8]:
+            await private.send(user, "".join(daily.theme.emoji_of(code)))
+        await private.wait_for("The next code comes", results + 1)
+
+
+@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+async def test_a_group_hears_each_morning_how_it_did(
+    telegram: FakeTelegram, run_bot: RunBot, clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for module in (digests, maintenance):
+        monkeypatch.setattr(module, "STEP_MS", 20)
+    mornings: dict[int, Message] = {}
+    async with run_bot(calls_per_second=0) as bot:
+        friends = Friends(telegram, bot)
+        await friends.group.send(friends.users[0], "/today")
+        await friends.group.wait_for("a new code every day")
+        clock.go_to(12)
+        for morning, guesses in enumerate(_FORTNIGHT, 2):
+            await friends.play(guesses)
+            clock.go_to(9)
+            if guesses != ".....":
+                message = await friends.group.wait_for("Yesterday's code was", len(mornings) + 1)
+                print(f"\nThe morning of day {morning}:\n{message.text}")  # noqa: T201
+                mornings[morning] = message
+            clock.go_to(12)
+    assert len(friends.group.sent) == 1 + len(mornings)
+    assert all(message.is_silent for message in mornings.values())
+    assert "Three days in a row" in mornings[4].text
+    assert "👑 3 guesses: Mira\n4 guesses: Ben, Zoe" in mornings[4].text.translate(_ISOLATES)
+    assert "5 days in a row" in mornings[7].text, "a missed day is forgiven"
+    assert "Seven days in a row" in mornings[9].text
+    assert "The record to beat: 7 days" in mornings[12].text, "a broken streak isn't shown"
+    assert "Still 2 days in a row" in mornings[14].text

@@ -1,0 +1,64 @@
+"""What everybody in a chat reads is in its language, and what one player reads in their own."""
+
+from __future__ import annotations
+
+import pytest
+
+from bot.settings import Settings
+from tests.bot.telegram.guessing import read_round
+from tests.support.fake_telegram import Chat, FakeTelegram, User
+
+pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+
+
+async def read_toast(chat: Chat, user: User, label: str) -> str:
+    """Press a key of the chat's newest message with keys, and return the toast."""
+    message = [message for message in chat.messages.values() if label in message.labels][-1]
+    press = await chat.press(user, message, label)
+    return await press.answer
+
+
+async def test_a_group_speaks_the_language_of_its_admin_and_toasts_that_of_their_player(
+    telegram: FakeTelegram, bot: Settings
+) -> None:
+    lucia = telegram.user("Lucía", language_code="es-MX")
+    ivan = telegram.user("Иван", language_code="ru")
+    group = telegram.supergroup("Viernes", lucia, ivan)
+    await group.set_status(telegram.bot, "member")
+    await group.wait_for("¡Te doy la bienvenida a Codemojex!")
+    await group.send(ivan, "/newgame")
+    await group.wait_for("¡Haz el primer intento!")
+    round_ = await read_round(bot, group)
+    one, *others = round_.theme.emoji_of(round_.keyboard)[:4]
+    assert await read_toast(group, ivan, "Probar") == "Сначала нажми 4 эмодзи"
+    for emoji in (one, one, one):
+        await read_toast(group, ivan, emoji)
+    assert "Проверить?" in await read_toast(group, ivan, others[0])
+    assert await read_toast(group, lucia, "Probar") == "Primero toca 4 emojis"
+    await group.send(lucia, "/language")
+    await group.wait_for("¿En qué idioma")
+    assert "только админы" in await read_toast(group, ivan, "Русский")
+    assert await read_toast(group, lucia, "Русский") == ""
+    await group.wait_for("Теперь я говорю здесь по-русски.")
+    await group.wait_for("Раунд 1")
+    for emoji in round_.theme.emoji_of(round_.secret):
+        await read_toast(group, lucia, emoji)
+    assert "¡Lo descifraste!" in await read_toast(group, lucia, "Проверь")
+    await group.wait_for("Код разгадан!")
+
+
+@pytest.mark.usefixtures("bot")
+async def test_a_player_chooses_a_language_for_toasts_everywhere(
+    telegram: FakeTelegram, group: Chat
+) -> None:
+    ana = telegram.user("Ana", language_code="pt")
+    private = telegram.private(ana)
+    await private.send(ana, "/start")
+    await private.wait_for("Boas-vindas ao Codemojex!")
+    await private.send(ana, "/language id")
+    await private.wait_for("Mulai sekarang")
+    await private.send(ana, "/help")
+    await private.wait_for("Perintah")
+    await group.send(ana, "/newgame")
+    await group.wait_for("Be the first to guess!")
+    assert await read_toast(group, ana, "Guess") == "Ketuk 4 emoji dulu"

@@ -1,0 +1,98 @@
+"""What is left of a player after /deleteme."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+from redis.asyncio import Redis
+from sqlalchemy import select
+
+from engine.service.workers import maintenance
+from engine.store.database import Database
+from engine.store.players import find_player
+from engine.store.tables import metadata
+from tests.bot.telegram.conftest import RunBot
+from tests.bot.telegram.guessing import live_boards, open_database, read_round, start_round, tap
+from tests.support.fake_telegram import FakeTelegram
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
+
+
+async def test_nothing_in_sql_and_redis_names_a_player_who_deleted_the_own_data(
+    telegram: FakeTelegram,
+    run_bot: RunBot,
+    redis: Redis,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(maintenance, "GRACE_MS", 0)
+    monkeypatch.setattr(maintenance, "_SWEEP_S", 0.1)
+    ana = telegram.user("Ana")
+    zelda = telegram.user("Zelda")
+    group = telegram.supergroup("Friday Friends", ana, zelda)
+    async with run_bot() as bot:
+        _, wrong = await start_round(bot, group, zelda)
+        await group.send(zelda, wrong)
+        await group.wait_for("Zelda\u2069, best so far")
+        await group.send(ana, wrong)
+        await group.wait_for("Ana\u2069, tried before")
+        round_ = await read_round(bot, group)
+        await tap(group, zelda, *round_.theme.emoji_of(round_.secret), "Guess")
+        await group.wait_for("Zelda\u2069 cracked it!")
+        await start_round(bot, group, zelda)
+        emoji = live_boards(group)[-1].labels
+        await tap(group, zelda, *emoji[:4], "Guess", emoji[0])
+        private = telegram.private(zelda)
+        await private.send(zelda, "/language en")
+        await private.wait_for("English")
+        _, wrong = await start_round(bot, private, zelda)
+        await private.send(zelda, wrong)
+        await private.wait_for("best so far")
+        async with open_database(bot) as database:
+            async with database.reading() as sql:
+                player = await find_player(sql, zelda.id)
+            traces = ("Zelda", str(zelda.id), str(player))
+            stored = await _dump(database, redis)
+            assert all(text in stored for text in traces)
+
+            await group.send(zelda, "/deleteme")
+            offer = await group.wait_for("Shall I delete")
+            press = await group.press(ana, offer, "Delete my data")
+            assert "Only the player who asked" in await asyncio.wait_for(press.answer, 10)
+            press = await group.press(zelda, offer, "Delete my data")
+            assert "I've deleted your name" in await asyncio.wait_for(press.answer, 10)
+
+            async def is_forgotten() -> bool:
+                stored = await _dump(database, redis)
+                return not any(text in stored for text in traces)
+
+            await wait_until(is_forgotten, "nothing names the player", poll_ms=100)
+        await group.send(ana, "/top")
+        await group.wait_for("🥇 \u2068👤")
+
+
+async def _dump(database: Database, redis: Redis) -> str:
+    """Write all rows of SQL and all values of Redis, each in a line."""
+    lines = []
+    async with database.reading() as sql:
+        for table in metadata.sorted_tables:
+            lines += [f"{table.name} {tuple(row)}" for row in await sql.execute(select(table))]
+    async for key in redis.scan_iter():
+        lines.append(f"{key.decode()} {await _read_key(redis, key)}")
+    return "\n".join(lines)
+
+
+async def _read_key(redis: Redis, key: bytes) -> Any:
+    match await redis.type(key):
+        case b"string":
+            return await redis.get(key)
+        case b"hash":
+            return await redis.hgetall(key)
+        case b"set":
+            return await redis.smembers(key)
+        case b"list":
+            return await redis.lrange(key, 0, -1)
+        case b"zset":
+            return await redis.zrange(key, 0, -1)

@@ -1,0 +1,137 @@
+"""How many calls chats get, and which go first. Redis' clock goes on meanwhile."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import suppress
+
+from redis.asyncio import Redis
+
+from bot.telegram.rate_limiter import CallLimits
+from engine.game.model import Place
+
+
+def group(number: int) -> Place:
+    return Place(-1_002_000_000_000 - number)
+
+
+async def count_calls(limits: CallLimits, first: int, *, goes_first: bool) -> int:
+    """Ask for a call to each of 40 groups, and count those that may be made within a second."""
+    count = 0
+    with suppress(TimeoutError):
+        async with asyncio.timeout(0.9):
+            for number in range(first, first + 40):
+                await limits.reserve_call(group(number), goes_first=goes_first)
+                count += 1
+    return count
+
+
+async def test_a_group_gets_eight_calls_at_once_and_then_one_every_five_seconds(
+    redis: Redis,
+) -> None:
+    limits = CallLimits(redis, 10_000)
+    waits_ms = [await limits.reserve_call(group(1), goes_first=True) for _ in range(10)]
+    assert waits_ms[:8] == [0] * 8
+    assert all(0 < wait_ms <= 5_000 for wait_ms in waits_ms[8:])
+
+
+async def test_a_reveal_and_the_next_board_need_not_wait_when_answers_must(redis: Redis) -> None:
+    limits = CallLimits(redis, 10_000)
+    for _ in range(6):
+        assert await limits.reserve_call(group(1), goes_first=True) == 0
+    assert 500 < await limits.reserve_call(group(1), goes_first=False) <= 5_000
+    for _ in range(2):
+        assert await limits.reserve_call(group(1), goes_first=True) == 0
+
+
+async def test_answers_share_calls_only_while_many_people_guess(redis: Redis) -> None:
+    limits = CallLimits(redis, 10_000)
+    waits_ms = [await limits.reserve_call(group(1), goes_first=False) for _ in range(4)]
+    assert waits_ms[:3] == [0] * 3
+    assert 0 < waits_ms[3] <= 500
+
+
+async def test_a_private_chat_gets_a_call_a_second(redis: Redis) -> None:
+    limits = CallLimits(redis, 10_000)
+    private = Place(1, is_private=True)
+    assert await limits.reserve_call(private, goes_first=False) == 0
+    assert 0 < await limits.reserve_call(private, goes_first=True) <= 1_000
+
+
+async def test_a_call_that_was_refused_for_its_content_is_free(redis: Redis) -> None:
+    limits = CallLimits(redis, 10_000)
+    private = Place(1, is_private=True)
+    for _ in range(3):
+        assert await limits.reserve_call(private, goes_first=False) == 0
+        await limits.return_call(private)
+
+
+async def test_reveals_go_before_answers_when_many_chats_wait(redis: Redis) -> None:
+    limits = CallLimits(redis, 28)
+    for number in range(24):
+        await limits.reserve_call(group(number), goes_first=False)
+    answer = asyncio.create_task(limits.reserve_call(group(100), goes_first=False))
+    for number in range(200, 204):
+        await limits.reserve_call(group(number), goes_first=True)
+    assert not answer.done()
+    assert await answer == 0
+
+
+async def test_answers_go_before_morning_messages(redis: Redis) -> None:
+    limits = CallLimits(redis, 28)
+    for number in range(21):
+        await limits.reserve_call(group(number), goes_first=False, can_wait=True)
+    late_news = limits.reserve_call(group(50), goes_first=False, can_wait=True)
+    news = asyncio.create_task(late_news)
+    for number in range(100, 103):
+        await limits.reserve_call(group(number), goes_first=False)
+    assert not news.done()
+    assert await news == 0
+
+
+async def test_no_second_at_telegram_has_too_many_calls_however_long_some_are_on_their_way(
+    redis: Redis,
+) -> None:
+    processes = [CallLimits(redis, 28), CallLimits(redis, 28)]
+    received_at = []
+
+    async def call(number: int) -> None:
+        limits = processes[number % 2]
+        assert await limits.reserve_call(group(number), goes_first=number % 3 == 0) == 0
+        await asyncio.sleep(0.3 if number < 30 else 0)  # the network gets faster
+        received_at.append(time.monotonic())
+        await limits.end_call(group(number))
+
+    await asyncio.gather(*map(call, range(60)))
+    for first, later in zip(received_at, received_at[28:], strict=False):
+        assert later - first >= 1
+
+
+async def test_no_chat_waits_for_a_clock_that_was_set_back(redis: Redis) -> None:
+    limits = CallLimits(redis, 28)
+    an_hour_later_ms = int(time.time() + 3_600) * 1_000
+    await redis.set(f"{{codemojex}}:limits:bucket:{group(1).chat_ref}", an_hour_later_ms, ex=3_600)
+    calls = {str(number): an_hour_later_ms for number in range(28)}
+    await redis.zadd("{codemojex}:limits:recent", calls)
+    assert await limits.reserve_call(group(1), goes_first=True) <= 5_000
+    async with asyncio.timeout(4):
+        assert await limits.reserve_call(group(2), goes_first=False) == 0
+
+
+async def test_three_refused_chats_halve_the_rate_of_all_and_each_minute_adds_a_call(
+    redis: Redis,
+) -> None:
+    limits = CallLimits(redis, 28)
+    for number in (1, 1, 2):
+        await limits.pause_chat(group(number), 3_000)
+    assert await count_calls(limits, 100, goes_first=True) == 28
+    await redis.flushall()
+    for number in range(6):  # the last three were on their way
+        await limits.pause_chat(group(number), 3_000)
+    assert 2_000 < await limits.reserve_call(group(1), goes_first=True) <= 3_000
+    assert await count_calls(limits, 200, goes_first=True) == 14
+    left_ms = await redis.pttl("{codemojex}:limits:slowdown")
+    await redis.pexpire("{codemojex}:limits:slowdown", left_ms - 4 * 60_000)
+    await redis.delete("{codemojex}:limits:recent")
+    assert await count_calls(limits, 300, goes_first=True) == 18

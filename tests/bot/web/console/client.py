@@ -1,0 +1,60 @@
+"""Serves the operators' page for tests and pictures."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from typing import Final
+
+from pydantic import SecretStr
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
+
+from bot.settings import Settings
+from bot.web.app import build_app
+from bot.web.console.access import Grant
+from bot.web.console.app import Console
+from bot.web.server import serve
+from engine.ids import RoomId
+from engine.service.core.context import Services
+from tests.support.room import Room
+
+SETTINGS: Final = Settings.model_construct(telegram_token=SecretStr("1:test"))
+
+
+def make_token(*, is_reader: bool = False, valid_s: int = 600) -> str:
+    return Grant("Olga", is_reader, int(time.time()) + valid_s).to_token(SETTINGS.page_key)
+
+
+@asynccontextmanager
+async def serve_console(services: Services) -> AsyncIterator[str]:
+    """Serve the page as behind a proxy that removes the path ``/game``, and give its address."""
+    stop = asyncio.Event()
+    app = build_app(services, None, dict, console=Console(services, SETTINGS, stop))
+
+    async def remove_path(scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["path"].startswith("/game/"):
+            await app({**scope, "path": scope["path"].removeprefix("/game")}, receive, send)
+        else:
+            await Response(status_code=404)(scope, receive, send)
+
+    async with serve("127.0.0.1:0", remove_path) as port:
+        try:
+            yield f"http://127.0.0.1:{port}/game/console/"
+        finally:
+            stop.set()
+
+
+async def open_room(
+    services: Services, chat_ref: int, title: str, guesses: int = 0
+) -> tuple[Room, RoomId]:
+    """Open a round, and send Ana's guesses."""
+    room = Room(services, chat_ref)
+    room.place = replace(room.place, title=title)
+    await room.post("/newgame")
+    for number in range(guesses):
+        await room.post(await room.wrong(number))
+    return room, (await room.round()).room

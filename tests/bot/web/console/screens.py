@@ -1,0 +1,85 @@
+"""Photographs the operators' page during a flood into ``docs/screens``: ``make screens``."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from typing import Final
+
+from playwright.async_api import Page
+
+from bot.runtime.startup import database_url, open_services
+from bot.settings import Settings
+from engine.game.model import Account
+from engine.retries import is_set_within
+from engine.service.core.context import Services
+from engine.service.operators import actions
+from engine.service.workers.pool import WorkerPool
+from tests.bot.web.console.client import make_token, open_room, serve_console
+from tests.bot.web.miniapp.client import SilentMessenger
+from tests.support.browser import PHONE, SCREENS, fill_screens, open_browser
+from tests.support.room import ANA, BEN, MIRA, OLGA, Room
+
+QUIET_TITLES: Final = ("Friday Friends", "Familia 🌻", "Шахматный клуб", "أصدقاء الحي")
+FLOODERS: Final = (Account(4, "Theo"), Account(5, "xX_speed_Xx"), BEN, MIRA)
+WATCHED_S: Final = 30
+
+
+async def keep_guessing(room: Room, account: Account, burst: int, stop: asyncio.Event) -> None:
+    """Send up to ``burst`` guesses at once, about every second."""
+    guess = await room.wrong()
+    while not await is_set_within(stop, random.uniform(0.5, 1.5)):
+        count = random.randint(1, burst)
+        await asyncio.gather(*(room.post(guess, account) for _ in range(count)))
+
+
+async def start_chats(services: Services, tasks: asyncio.TaskGroup, stop: asyncio.Event) -> None:
+    flooded, flooded_id = await open_room(services, -1, "Emoji Masters")
+    await actions.set_plan(services, OLGA, "event", {"cap": 50_000, "player_cap": 20_000})
+    await actions.set_room_levers(services, OLGA, flooded_id, {"plan": "event", "ceiling": 2})
+    for account, burst in zip(FLOODERS, (400, 250, 150, 100), strict=True):
+        tasks.create_task(keep_guessing(flooded, account, burst, stop))
+    office, _ = await open_room(services, -2, "Office #random", guesses=14)
+    await office.post("/pause")
+    for number, title in enumerate(QUIET_TITLES):
+        room, _ = await open_room(services, -3 - number, title)
+        tasks.create_task(keep_guessing(room, ANA, 12 - 3 * number, stop))
+
+
+async def take_pictures(desktop: Page, phone: Page) -> None:
+    await asyncio.sleep(WATCHED_S)  # the lines grow while the page is open
+    await desktop.screenshot(path=SCREENS / "console.png", full_page=True)
+    await phone.screenshot(path=SCREENS / "console-phone.png")
+    await desktop.emulate_media(color_scheme="dark")
+    await desktop.screenshot(path=SCREENS / "console-dark.png", full_page=True)
+    await desktop.emulate_media(color_scheme="light")
+    await desktop.get_by_role("link", name="Emoji Masters").click()
+    await asyncio.sleep(WATCHED_S / 2)
+    await phone.get_by_role("row").get_by_role("link", name="Pause").first.click()
+    await phone.get_by_role("button").wait_for()
+    await phone.screenshot(path=SCREENS / "console-confirm.png")
+    await phone.get_by_role("button").click()
+    await asyncio.sleep(WATCHED_S / 4)
+    await desktop.screenshot(path=SCREENS / "console-room.png", full_page=True)
+
+
+async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) -> None:
+    url = database_url(settings)
+    async with (
+        open_services(settings, redis_url, url, is_migrating=True, roles="bot worker") as services,
+        serve_console(services) as address,
+        open_browser() as browser,
+        asyncio.TaskGroup() as tasks,
+    ):
+        desktop = await browser.new_page(viewport={"width": 1280, "height": 720})
+        phone = await browser.new_page(device_scale_factor=2, **PHONE)
+        for page in (desktop, phone):
+            await page.goto(f"{address}enter#{make_token()}")
+        await start_chats(services, tasks, stop)
+        tasks.create_task(WorkerPool(services, SilentMessenger()).run(stop))
+        await take_pictures(desktop, phone)
+        stop.set()
+
+
+if __name__ == "__main__":
+    fill_screens(photograph)

@@ -1,0 +1,122 @@
+"""A page without a browser: it speaks what the scripts speak."""
+
+from __future__ import annotations
+
+import json
+import random
+from collections.abc import Sequence
+from typing import Any
+from uuid import uuid4
+
+import httpx
+
+from engine.game.days import day_of
+from engine.game.messages import Answer
+from engine.game.model import Room as Model
+from engine.game.model import Round
+from engine.game.request_id import Press, Source
+from engine.game.rules import DAILY, count_points, draw
+from engine.game.themes import THEMES
+from engine.ids import JobId
+from engine.service.core.context import Services
+from engine.service.workers.delivery import Sent
+from engine.store.daily import DailyResult, add_code, add_result
+from engine.store.guesses import GuessRecord, add_guesses
+from engine.store.outbox import OutgoingMessage
+from engine.store.players import save_player
+from tests.support.room import ANA, BEN, Room
+
+
+class SilentMessenger:
+    """Sends nothing to chats."""
+
+    async def send(
+        self, _room: Model, _open_round: Round | None, messages: Sequence[OutgoingMessage]
+    ) -> Sent:
+        """All is sent."""
+        return Sent(messages)
+
+    def answer_press(self, _press: Press, _answer: Answer, _language: str | None) -> None:
+        """There are no buttons."""
+
+
+class PageClient:
+    """One player's page.
+
+    Args:
+        http: has the page's address.
+
+    Attributes:
+        states: what the stream said of the room, while ``follow`` runs.
+    """
+
+    def __init__(self, http: httpx.AsyncClient) -> None:
+        self._http = http
+        self.states: list[dict[str, Any]] = []
+
+    async def open(self) -> None:
+        """Get a token."""
+        self._http.headers["authorization"] = "tma"
+        async with self._http.stream("GET", "page/stream") as stream:
+            session = json.loads((await anext(stream.aiter_lines())).removeprefix("data:"))
+        self._http.headers["authorization"] = f"Bearer {session['token']}"
+
+    async def post(self, path: str, **body: Any) -> httpx.Response:
+        """Send what a player does, with a new id unless there is one."""
+        return await self._http.post(f"page/{path}", json={"id": str(uuid4()), **body})
+
+    async def get(self, path: str) -> httpx.Response:
+        return await self._http.get(f"page/{path}")
+
+    async def follow(self, states: int | None = None) -> None:
+        """Collect what the stream says, until it ends or there are so many states."""
+        async with self._http.stream("GET", "page/stream") as stream:
+            async for line in stream.aiter_lines():
+                if line.startswith("data:") and "round" in (state := json.loads(line[5:])):
+                    self.states.append(state)
+                    if len(self.states) == states:
+                        return
+
+
+async def secret_keys(room: Room) -> list[int]:
+    """The right guess of a room's round, by the numbers of its keys."""
+    round_ = await room.round()
+    return [round_.keyboard.index(code) for code in round_.secret]
+
+
+async def add_many_guesses(room: Room) -> None:
+    """Add 600 guesses of Ben to a room's round, more than a page gets."""
+    round_ = await room.round()
+    async with room.services.database.transaction() as sql:
+        ben = await save_player(sql, BEN, room.services.ids.mint)
+        codes = round_.secret[::-1]
+        points = count_points(round_.secret, codes)
+        records = [
+            GuessRecord(
+                JobId(f"JOB{n:011}"),
+                round_.id,
+                ben,
+                codes,
+                points,
+                n,
+                is_counted=True,
+                source=Source(f"x{n}"),
+            )
+            for n in range(600)
+        ]
+        await add_guesses(sql, records)
+
+
+async def add_past_dailies(services: Services, *guess_counts: int) -> None:
+    """Let Ana have solved the codes of the last days, each with so many guesses. 0: not played."""
+    today = day_of(services.clock.now_ms())
+    async with services.database.transaction() as sql:
+        ana = await save_player(sql, ANA, services.ids.mint)
+        for days_ago, count in enumerate(reversed(guess_counts), start=1):
+            theme = THEMES["fruits"]
+            day = today - days_ago
+            await add_code(sql, day, theme, draw(theme, DAILY, random.Random()))
+            if count:
+                await add_result(
+                    sql, DailyResult(ana, day, is_solved=True, points=(400,) * count), 0
+                )

@@ -1,0 +1,218 @@
+"""Prints what the page costs: ``python -m tests.bot.web.miniapp.measure``.
+
+It measures the time from the press of *Guess* to its score, over HTTP, in a room with one player.
+It measures the processor time that a new guess costs the browser in a round with 480 guesses, and
+at the beginning of a round with 95,040 codes.
+Then 1,000 readers watch the page while players guess ten times a second. It measures the processor
+time of the page's process. At last it opens the page on slow 3G.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import subprocess
+import sys
+import tempfile
+import time
+from itertools import permutations
+from pathlib import Path
+from typing import Final
+
+import httpx
+import typer
+
+from benchmarks.processes import read_cpu_s
+from bot.runtime.logs import configure_logs
+from bot.runtime.startup import database_url, open_services, redis_server, run_until_signal
+from bot.settings import load_settings
+from bot.web.miniapp.app import serve_local_page
+from engine.game.model import Account
+from engine.service.workers.pool import WorkerPool
+from tests.bot.web.miniapp.client import PageClient, SilentMessenger
+from tests.support.browser import PHONE, Player, open_browser
+from tests.support.room import ANA, Room
+from tests.support.waiting import wait_until
+
+LONG_ROUND: Final = 480
+DRAWN: Final = 10
+DRAWING_S: Final = 2
+"""Until the page has shown a guess, and is still again."""
+WATCHERS: Final = 1_000
+WATCHED_S: Final = 15
+
+
+async def serve(directory: str, redis_url: str, stop: asyncio.Event) -> None:
+    """The page alone, in a process of its own."""
+    url = database_url(load_settings(Path(directory)))
+    async with (
+        open_services(load_settings(), redis_url, url) as services,
+        serve_local_page(services, Room(services).place, ANA, 0) as address,
+    ):
+        typer.echo(address)
+        await stop.wait()
+
+
+async def measure(directory: str, redis_url: str, stop: asyncio.Event) -> None:
+    """Workers, guessing and watching are here."""
+    url = database_url(load_settings(Path(directory)))
+    async with open_services(load_settings(), redis_url, url, is_migrating=True) as services:
+        room = Room(services)
+        await room.post("/newgame easy")
+        working = asyncio.create_task(WorkerPool(services, SilentMessenger()).run(stop))
+        command = [sys.executable, "-m", "tests.bot.web.miniapp.measure", directory, redis_url]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as page:  # noqa: ASYNC220 - a tool
+            assert page.stdout is not None
+            address = (await asyncio.to_thread(page.stdout.readline)).strip()
+            async with httpx.AsyncClient(base_url=address, timeout=30) as http:
+                client = PageClient(http)
+                await client.open()
+                await measure_guesses(client, room)
+                await measure_drawing(address, room, "easy", LONG_ROUND)
+                await measure_drawing(address, room, "normal", 0)
+                await room.post("/newgame classic")
+                await measure_watchers(http, room, page.pid)
+                await measure_slow_network(address)
+            page.terminate()
+        stop.set()
+        await working
+
+
+async def measure_guesses(client: PageClient, room: Room) -> None:
+    """Send guesses one after the other, and at the end the right one."""
+    round_ = await room.round()
+    times_ms = []
+    wrong = [guess for guess in permutations(round_.keyboard, 4) if guess != round_.secret]
+    for guess in [*wrong[::8], round_.secret]:
+        started = time.perf_counter()
+        answer = await client.post("guess", round=round_.id, guess=guess)
+        times_ms.append(1_000 * (time.perf_counter() - started))
+        assert answer.status_code == 200, answer.text
+        await asyncio.sleep(0.02)
+    typer.echo(f"press to score, {len(times_ms)} guesses: {percentiles(times_ms)}")
+
+
+async def measure_drawing(address: str, room: Room, size: str, played: int) -> None:
+    """Post guesses to a round that a browser shows and that has ``played`` guesses."""
+    await room.post(f"/newgame {size}")
+    round_ = await room.round()
+    codes = list(permutations(round_.keyboard, round_.size.places))
+    codes.remove(round_.secret)
+    guesses = iter(random.Random(1).sample(codes, played + DRAWN))
+
+    async def post_guess() -> None:
+        player = random.randrange(2, 32)
+        await room.post(
+            "".join(round_.theme.emoji_of(next(guesses))), Account(player, f"P{player}")
+        )
+
+    for _ in range(played):
+        await post_guess()
+    async with open_browser() as browser:
+        page = (await Player.open(browser, address)).page
+        devtools = await page.context.new_cdp_session(page)
+        await devtools.send("Performance.enable", {"timeDomain": "threadTicks"})
+
+        async def read_busy_ms() -> float:
+            answer = await devtools.send("Performance.getMetrics")
+            values = {metric["name"]: float(metric["value"]) for metric in answer["metrics"]}
+            return 1_000 * values["ThreadTime"]
+
+        times_ms = []
+        await asyncio.sleep(DRAWING_S)
+        before_ms = await read_busy_ms()
+        await asyncio.sleep(DRAWING_S)
+        clock_ms = await read_busy_ms() - before_ms  # the page's clock runs all the time
+        for _ in range(DRAWN):
+            before_ms = await read_busy_ms()
+            await post_guess()
+            await asyncio.sleep(DRAWING_S)
+            times_ms.append(await read_busy_ms() - before_ms - clock_ms)
+    typer.echo(f"the browser after guess {played} of a round {size}: {percentiles(times_ms)}")
+    await room.post(await room.secret())
+
+    async def has_ended() -> bool:
+        return (await room.round()).over_ms is not None
+
+    await wait_until(has_ended, "the next round can begin")
+
+
+async def measure_watchers(http: httpx.AsyncClient, room: Room, pid: int) -> None:
+    """Watch the page over bare connections, which cost this process little."""
+    host = http.base_url.host
+    authorization = http.headers["authorization"]
+    request = f"GET /page/stream HTTP/1.1\r\nhost: {host}\r\nauthorization: {authorization}\r\n\r\n"
+    received = [0] * WATCHERS
+
+    async def watch(number: int) -> None:
+        reader, writer = await asyncio.open_connection(host, http.base_url.port)
+        writer.write(request.encode())
+        while chunk := await reader.read(65_536):
+            received[number] += chunk.count(b"data:")
+
+    watching = [asyncio.create_task(watch(number)) for number in range(WATCHERS)]
+    await wait_until(
+        lambda: min(received) >= 2, "every watcher has the token and a state", timeout_ms=60_000
+    )
+    waits_ms = []
+    guesses = 0
+    received_before = sum(received)
+    busy_before_s = read_cpu_s(pid)
+    began_s = time.monotonic()
+    while (passed_s := time.monotonic() - began_s) < WATCHED_S:
+        await room.post(await room.wrong(guesses), Account(2 + guesses % 50, f"P{guesses % 50}"))
+        guesses += 1
+        started = time.perf_counter()
+        await http.get("")
+        waits_ms.append(1_000 * (time.perf_counter() - started))
+        await asyncio.sleep(max(0, guesses / 10 - passed_s))
+    cores = (read_cpu_s(pid) - busy_before_s) / passed_s
+    states = (sum(received) - received_before) / WATCHERS / passed_s
+    rate = f"{guesses / passed_s:.0f} guesses and {states:.1f} states a second"
+    typer.echo(f"{WATCHERS} watchers, {rate}: {cores:.2f} of a core")
+    typer.echo(f"other requests meanwhile: {percentiles(waits_ms)}")
+    for task in watching:
+        task.cancel()
+
+
+async def measure_slow_network(address: str) -> None:
+    """Open the page on slow 3G, each time by a browser that has nothing in its cache."""
+    slow_3g = {
+        "offline": False,
+        "latency": 400,
+        "downloadThroughput": 50_000,
+        "uploadThroughput": 50_000,
+    }
+    times_s = []
+    async with open_browser() as browser:
+        for _ in range(5):
+            context = await browser.new_context(**PHONE)
+            page = await context.new_page()
+            network = await context.new_cdp_session(page)
+            await network.send("Network.enable")
+            await network.send("Network.emulateNetworkConditions", slow_3g)
+            started = time.perf_counter()
+            await page.goto(address, wait_until="commit")
+            await page.wait_for_selector("#keys button")
+            times_s.append(time.perf_counter() - started)
+            await context.close()
+    typer.echo(f"playable on slow 3G after {sorted(times_s)[2]:.1f} s")
+
+
+def percentiles(times_ms: list[float]) -> str:
+    times_ms.sort()
+    median = times_ms[len(times_ms) // 2]
+    slow = times_ms[len(times_ms) * 99 // 100]
+    return f"p50 {median:.1f} ms, p99 {slow:.1f} ms"
+
+
+if __name__ == "__main__":
+    configure_logs("warning", "console")
+    if arguments := sys.argv[1:]:
+        run_until_signal(lambda stop: serve(arguments[0], arguments[1], stop))
+    else:
+        with (
+            tempfile.TemporaryDirectory() as data_dir,
+            redis_server(load_settings(Path(data_dir))) as (server_url, _),
+        ):
+            run_until_signal(lambda stop: measure(data_dir, server_url, stop))

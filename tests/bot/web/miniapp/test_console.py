@@ -1,0 +1,137 @@
+"""The operators' page in Chromium, below the path of a proxy."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator
+
+import pytest
+import pytest_asyncio
+from playwright.async_api import Browser, Page, Request, expect
+
+from engine.game.model import Account
+from engine.retries import is_set_within
+from engine.service.core.context import Services
+from engine.service.operators import actions
+from engine.service.operators.status import count_waiting
+from engine.service.workers.scoring import score_guesses
+from tests.bot.web.console.client import make_token, open_room, serve_console
+from tests.support.room import OLGA, Room, bury_all, claim
+
+pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+
+
+@pytest_asyncio.fixture(loop_scope="session")
+async def console(services: Services, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[str]:
+    monkeypatch.setattr("bot.web.console.app._REFRESH_S", 0.2)
+    async with serve_console(services) as address:
+        yield address
+
+
+async def open_link(browser: Browser, console: str) -> Page:
+    page = await browser.new_page()
+    await page.goto(f"{console}enter#{make_token()}")
+    await page.wait_for_url(console)
+    return page
+
+
+async def flood(room: Room, stop: asyncio.Event) -> None:
+    """Send guesses three times as fast as they are scored."""
+    guess = await room.wrong()
+    while not await is_set_within(stop, 0.05):
+        for _ in range(3):
+            await room.post(guess)
+        for job in await claim(room.services, 1):
+            await score_guesses(room.services, [job])
+            await room.services.guesses.complete([job])
+
+
+async def test_an_operator_watches_a_flood_pauses_the_room_and_sees_it_stop(
+    services: Services, console: str, browser: Browser
+) -> None:
+    room, room_id = await open_room(services, -1, "Emoji Masters")
+    await open_room(services, -2, "Friday Friends")
+    await actions.set_room_levers(services, OLGA, room_id, {"player_cap": 5_000})
+    page = await open_link(browser, console)
+    top_row = page.locator("tbody tr").first
+    await expect(top_row).to_contain_text("Friday Friends")
+    stop = asyncio.Event()
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(flood(room, stop))
+        await expect(top_row).to_contain_text("Emoji Masters", timeout=10_000)
+        await expect(top_row.locator("[data-label=Waiting]")).not_to_have_text("0")
+        await top_row.get_by_role("link", name="Pause").click()
+        await page.get_by_role("button", name="Pause “Emoji Masters”").click()
+        await expect(page.get_by_text("paused by operators")).to_be_visible()
+        waiting = await count_waiting(services, room_id)
+        line = page.locator(".tile", has_text="Oldest guess").locator("polyline")
+        points = str(await line.get_attribute("points"))
+        await expect(line).not_to_have_attribute("points", points, timeout=10_000)
+        await expect(page.locator(".tile").first).to_have_text(f"Waiting guesses {waiting:,}")
+        await expect(page.get_by_text("0 of 8")).to_be_visible()
+        stop.set()
+    await expect(page.get_by_role("row", name="Olga (page)")).to_contain_text("paused: yes")
+    await expect(page.locator(".tiles")).to_have_css("display", "grid")  # the policy allows it
+
+
+async def test_hostile_titles_and_names_stay_text(
+    services: Services, console: str, browser: Browser
+) -> None:
+    page = await open_link(browser, console)
+    room, room_id = await open_room(services, -1, '\u202e"><img src=x>\n\nשלום', guesses=1)
+    await bury_all(services, "<img src=x>")
+    await room.post(await room.wrong(), Account(7, "<img src=x>"))
+    await actions.set_room_pause(services, OLGA, room_id, is_paused=True)
+    title = page.locator("bdi").get_by_text('"><img src=x> שלום', exact=True).first
+    await expect(title).to_be_visible(timeout=10_000)  # it came by the stream
+    for path in ("", "room", "dead", "history", "confirm"):
+        await page.goto(f'{console}{path}?room={room_id}&verb=drain&search="><img src=x>')
+        await expect(title).to_be_visible()
+        assert await page.locator("img").count() == 0, path
+    await page.evaluate("""() => {
+        document.body.setAttribute("onclick", "document.title = 'taken over'");
+        document.body.click();
+    }""")
+    assert await page.title() == "Confirm · Codemojex", "the policy allows no inline script"
+
+
+async def test_a_token_is_in_no_address_and_an_open_page_ends_with_it(
+    console: str, browser: Browser, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    page = await browser.new_page()
+    requests: list[Request] = []
+    page.on("request", lambda request: requests.append(request))  # noqa: PLW0108 - needs a function
+    await page.goto(f"{console}enter#wrong")
+    await expect(page.get_by_text("This link is wrong")).to_be_visible()
+    token = make_token(valid_s=60)
+    async with page.expect_response("**/rooms-stream"):
+        await page.goto(f"{console}enter#{token}")
+    now_s = time.time
+    monkeypatch.setattr(time, "time", lambda: now_s() + 60)
+    await expect(page.get_by_text("Your link has expired.")).to_be_visible(timeout=10_000)
+    await page.goto(console.removesuffix("/"))
+    assert page.url == console
+    assert [request.url for request in requests if token[-32:] in request.url] == []
+    assert [request.url for request in requests if request.headers.get("referer")] == []
+    (cookie,) = await page.context.cookies()
+    assert (cookie["path"], cookie["sameSite"]) == ("/game/console", "Strict")
+    assert cookie["httpOnly"]
+
+
+async def test_a_script_of_another_page_on_the_host_can_read_no_form(
+    services: Services, console: str, browser: Browser
+) -> None:
+    await open_room(services, -1, "Chess")
+    page = await open_link(browser, console)
+    await page.goto(f"{console}../health/live")  # it has no policy that restricts a script
+    question = f"{console}confirm?verb=drain"
+    fetched = await page.evaluate("async url => (await fetch(url)).text()", question)
+    async with page.context.expect_page() as opening:
+        await page.evaluate("url => { window.opened = open(url) }", question)
+    opened = await opening.value
+    await expect(opened.get_by_role("button", name="Drain")).to_be_visible()
+    in_window = await page.evaluate("""() => {
+        try { return opened.document.body.innerHTML } catch { return "" }
+    }""")
+    assert ["form_token" in html for html in (fetched, in_window)] == [False, False]

@@ -1,0 +1,274 @@
+"""The page under every hand, eye and network."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, Final
+
+import pytest
+from axe_playwright_python.async_playwright import Axe  # type: ignore[import-untyped]
+from playwright.async_api import Browser, Page, Route, expect
+
+from bot.web.miniapp.app import serve_local_page
+from tests.bot.web.miniapp.client import secret_keys
+from tests.support.browser import PHONE, Player
+from tests.support.room import ANA, BEN, Room
+
+pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+
+DESKTOP: Final[dict[str, Any]] = {"viewport": {"width": 1280, "height": 800}}
+TELEGRAM: Final = """
+    window.ticks = [];
+    const tick = strength => window.ticks.push(strength);
+    const BackButton = {
+        onClick(press) { this.press = press; return this; },
+        offClick() { this.press = null; return this; },
+        show() { this.isVisible = true; },
+        hide() { this.isVisible = false; },
+    };
+    const HapticFeedback = {
+        selectionChanged() {}, impactOccurred: tick, notificationOccurred: tick,
+    };
+    window.Telegram = { WebApp: { BackButton, HapticFeedback } };
+"""
+"""Stands in for Telegram's script, which tests can't load."""
+
+
+async def press_key(page: Page, key: str, code: str) -> None:
+    """Press a key of a keyboard that the test's browser doesn't have."""
+    event = {"key": key, "code": code, "bubbles": True}
+    await page.evaluate(
+        "event => document.activeElement.dispatchEvent(new KeyboardEvent('keydown', event))", event
+    )
+
+
+async def test_enter_guesses_after_clicks_and_presses_a_button_that_tab_reached(
+    address: str, browser: Browser
+) -> None:
+    ana = await Player.open(browser, address, **DESKTOP)
+    rows = ana.page.locator("#board button")
+    for key in range(4):
+        await ana.page.locator("#keys button").nth(key).click()
+    await ana.page.keyboard.press("Enter")
+    await expect(rows).to_have_count(1)
+    # An old guess that is clicked and changed by keys is another one.
+    await rows.first.click()
+    await ana.page.keyboard.type("1h")
+    await ana.page.keyboard.press("Enter")
+    await expect(rows).to_have_count(2)
+    await ana.page.locator("#erase").focus()
+    await ana.page.keyboard.press("Tab")
+    await ana.page.keyboard.press("Shift+Tab")
+    await ana.page.keyboard.press("Enter")
+    await expect(ana.page.locator("#slots .empty")).to_have_count(1)
+    assert ana.errors == []
+
+
+async def test_letters_work_with_caps_lock_and_on_other_keyboards(
+    address: str, browser: Browser
+) -> None:
+    ana = await Player.open(browser, address, **DESKTOP)
+    for key, code in (("A", "KeyA"), ("и", "KeyB"), ("q", "KeyA"), ("c", "KeyJ"), ("ד", "KeyS")):
+        await press_key(ana.page, key, code)
+    used = ana.page.locator("#keys .used")
+    await expect(used).to_have_count(3)
+    assert await used.evaluate_all("keys => keys.map(key => key.dataset.letter)") == ["a", "b", "c"]
+
+
+async def test_tapped_emoji_and_marks_outlast_a_reload(address: str, browser: Browser) -> None:
+    ana = await Player.open(browser, address)
+    await ana.tap(4, 2)
+    await ana.page.locator("#mark").tap()
+    await ana.tap(7)
+    await ana.page.reload()
+    await expect(ana.page.locator("#keys .used")).to_have_count(2)
+    await expect(ana.page.locator("#keys button").nth(7)).to_have_class("out")
+    await ana.tap(5)
+    await expect(ana.page.locator("#slots .empty")).to_have_count(1)
+    # Telegram's clients end a page at once.
+    devtools = await ana.page.context.new_cdp_session(ana.page)
+    async with ana.page.expect_event("crash"):
+        crash = asyncio.create_task(devtools.send("Page.crash"))
+    crash.cancel()
+    page = await ana.page.context.new_page()
+    await page.goto(address)
+    await expect(page.locator("#keys .used")).to_have_count(3)
+
+
+async def test_a_page_whose_scripts_do_not_arrive_says_so_after_a_while(
+    address: str, browser: Browser
+) -> None:
+    page = await (await browser.new_context(**PHONE)).new_page()
+    await page.route("**/room.js", lambda route: route.abort())
+    await page.goto(address)
+    sentence = page.get_by_text("Please open the page again")
+    await expect(sentence).to_be_hidden()
+    await page.evaluate("document.getAnimations().forEach(animation => animation.finish())")
+    await expect(sentence).to_be_visible()
+
+
+async def test_telegram_s_back_button_closes_the_tips_and_its_own_buttons_cover_nothing(
+    room: Room, address: str, browser: Browser
+) -> None:
+    page = await (await browser.new_context(**PHONE)).new_page()
+    await page.add_init_script(TELEGRAM)
+    await page.goto(address)
+    await page.locator("#help").tap()
+    await expect(page.locator("#tips")).to_be_visible()
+    await page.wait_for_function("() => window.Telegram.WebApp.BackButton.isVisible")
+    await page.evaluate("window.Telegram.WebApp.BackButton.press()")
+    await expect(page.locator("#tips")).to_be_hidden()
+    await page.wait_for_function("() => !window.Telegram.WebApp.BackButton.isVisible")
+    await page.evaluate("""() => {
+        const { style } = document.documentElement;
+        style.setProperty("--tg-safe-area-inset-top", "40px");
+        style.setProperty("--tg-content-safe-area-inset-top", "46px");
+        style.setProperty("--tg-safe-area-inset-bottom", "34px");
+    }""")
+    title = await page.locator("#title").bounding_box()
+    guess = await page.locator("#guess").bounding_box()
+    assert title is not None
+    assert guess is not None
+    assert title["y"] >= 86
+    assert guess["y"] + guess["height"] <= 844 - 34
+    # The phone ticks when a score arrives.
+    player = Player(page)
+    secret = await secret_keys(room)
+    await player.guess(*secret[::-1])
+    await player.guess(*secret)
+    await player.see("You cracked it")
+    assert await page.evaluate("window.ticks") == ["heavy", "success"]
+
+
+async def test_a_browser_without_popovers_hides_the_tips(address: str, browser: Browser) -> None:
+    """Safari of iOS 16 shows an element whose attribute it doesn't know."""
+
+    async def forget_popovers(route: Route) -> None:
+        response = await route.fetch()
+        body = (await response.text()).replace(" popover", " data-popover")
+        await route.fulfill(response=response, body=body.replace(":popover-open", ":unknown"))
+
+    page = await (await browser.new_context(**PHONE)).new_page()
+    await page.route(address, forget_popovers)
+    await page.route("**/style.css", forget_popovers)
+    await page.goto(address)
+    await expect(page.locator("#keys button")).to_have_count(8)
+    await expect(page.locator("#tips")).to_be_hidden()
+
+
+async def test_screen_readers_hear_of_a_new_best_guess_and_of_the_end(
+    room: Room, address: str, browser: Browser
+) -> None:
+    ana = await Player.open(browser, address)
+    spoken = ana.page.get_by_role("status").filter(has_text="Ben")
+    await room.post(await room.wrong(), BEN)
+    await expect(spoken).to_contain_text("Ben is closest now")
+    await room.post(await room.secret(), BEN)
+    await expect(spoken).to_contain_text("Ben cracked it")
+    await expect(spoken).to_contain_text("The code was")
+
+
+async def test_axe_finds_nothing_in_light_and_dark_before_and_after_the_end(
+    room: Room, address: str, browser: Browser
+) -> None:
+    empty_room = Room(room.services, -1002)
+    async with serve_local_page(room.services, empty_room.place, ANA, 0) as empty_address:
+        ana = await Player.open(browser, empty_address)
+        await check_with_axe(ana.page)
+    await room.post(await room.wrong(), BEN)
+    ana = await Player.open(browser, address, reduced_motion="reduce")
+    await ana.guess(0, 1, 2, 2)
+    await check_with_axe(ana.page)
+    await ana.page.locator("#help").tap()
+    await check_with_axe(ana.page)
+    await room.post(await room.secret(), BEN)
+    await ana.see("Ben cracked it")
+    await check_with_axe(ana.page)
+    desktop = await Player.open(browser, address, **DESKTOP)
+    await check_with_axe(desktop.page)
+
+
+async def check_with_axe(page: Page) -> None:
+    for colours in ("light", "dark"):
+        await page.emulate_media(color_scheme=colours)
+        results = await Axe().run(page)
+        assert results.violations_count == 0, f"{colours}: {results.generate_report()}"
+
+
+async def test_a_player_who_may_not_see_the_room_any_more_reads_why_until_that_ends(
+    room: Room, address: str, browser: Browser
+) -> None:
+    async def refuse(route: Route) -> None:
+        await route.fulfill(status=403, json={"text": "Only members can see this."})
+
+    await room.post(await room.wrong(), BEN)
+    ana = await Player.open(browser, address)
+    await ana.tap(0, 1, 2, 3)
+    await ana.page.route("**/page/*", refuse)
+    await ana.page.locator("#guess").tap()
+    await ana.see("Only members can see this.")
+    await expect(ana.page.locator("#board")).to_be_hidden()
+    await ana.page.unroute("**/page/*")
+    await ana.page.evaluate("dispatchEvent(new Event('online'))")
+    await expect(ana.page.locator("#board")).to_be_visible()
+    await ana.page.locator("#guess").tap()
+    await expect(ana.page.locator("#board button")).to_have_count(2)
+    assert ana.errors == []
+
+
+async def test_a_score_that_arrives_after_a_refusal_does_not_hide_it(
+    address: str, browser: Browser
+) -> None:
+    is_refused = asyncio.Event()
+
+    async def refuse(route: Route) -> None:
+        await route.fulfill(status=403, json={"text": "Only members can see this."})
+
+    async def wait(route: Route) -> None:
+        await is_refused.wait()
+        await route.continue_()
+
+    ana = await Player.open(browser, address)
+    await ana.page.route("**/page/guess", wait)
+    await ana.page.route("**/page/stream*", refuse)
+    await ana.tap(0, 1, 2, 3)
+    await ana.page.locator("#guess").tap()
+    await ana.page.evaluate("dispatchEvent(new Event('online'))")
+    await ana.see("Only members can see this.")
+    async with ana.page.expect_response("**/page/guess"):
+        is_refused.set()
+    await ana.page.evaluate("new Promise(requestAnimationFrame)")
+    await expect(ana.page.locator("#dock")).to_be_hidden()
+    assert ana.errors == []
+
+
+async def test_a_page_that_is_opened_again_loads_only_its_html_and_the_news(
+    address: str, browser: Browser
+) -> None:
+    ana = await Player.open(browser, address)
+    await ana.page.goto("about:blank")
+    await ana.page.goto(address)
+    await expect(ana.page.locator("#keys button")).to_have_count(8)
+    sizes = await ana.page.evaluate(
+        "performance.getEntriesByType('resource').map(resource => resource.transferSize)"
+    )
+    assert len(sizes) > 10
+    assert set(sizes) == {0}
+
+
+async def test_the_room_s_news_are_on_their_way_before_all_modules_have_loaded(
+    address: str, browser: Browser
+) -> None:
+    """On a slow network that saves a second."""
+    page = await (await browser.new_context(**PHONE)).new_page()
+    has_news = asyncio.Event()
+
+    async def wait(route: Route) -> None:
+        await has_news.wait()
+        await route.continue_()
+
+    await page.route("**/page.js", wait)
+    async with page.expect_response("**/page/stream*"):
+        await page.goto(address, wait_until="commit")
+    has_news.set()
+    await expect(page.locator("#keys button")).to_have_count(8)

@@ -1,0 +1,176 @@
+"""Claims and leases beyond `test_model`: their cost, and keys that were changed by hand."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable
+
+from redis.asyncio import Redis
+
+from engine.lanes import Lanes, Settlement, Submission
+from tests.engine.lanes.naming import job, player, room
+from tests.engine.lanes.state import BASE, travel
+
+
+async def _count_commands(redis: Redis, work: Awaitable[object]) -> int:
+    await redis.config_resetstat()
+    await work
+    stats = await redis.info("commandstats")
+    return sum(
+        stat["calls"]
+        for name, stat in stats.items()
+        if name.startswith(("cmdstat_z", "cmdstat_h", "cmdstat_l"))
+    )
+
+
+async def _measure(lanes: Lanes, redis: Redis, free: int, blocked: int) -> list[int]:
+    """Count the commands of an enqueue, a claim and a completion beside many groups."""
+    await redis.flushall()
+    groups = [room(number) for number in range(free + blocked)]
+    await lanes.enqueue_many(
+        [
+            Submission(group, job(5 * at + it), b"", player(it))
+            for at, group in enumerate(groups)
+            for it in range(5)
+        ]
+    )
+    for at, group in enumerate(groups[free:]):
+        await (lanes.pause(group) if at % 2 else lanes.hold(group, 60_000))
+    return [
+        await _count_commands(redis, lanes.enqueue(room(0), job(100_000), b"")),
+        await _count_commands(redis, lanes.claim(8, 60_000)),
+        await _count_commands(redis, lanes.complete(await lanes.claim(8, 60_000))),
+    ]
+
+
+async def test_command_count_does_not_depend_on_the_number_of_groups(
+    lanes: Lanes, redis: Redis
+) -> None:
+    few = await _measure(lanes, redis, free=16, blocked=0)
+    assert await _measure(lanes, redis, free=1_000, blocked=0) == few
+    assert await _measure(lanes, redis, free=16, blocked=1_000) == few
+
+
+async def test_one_group_claim_with_ceiling_one_is_exclusive(redis: Redis) -> None:
+    lanes = Lanes(redis, "cm.notify", job_kind="JOB", max_attempts=None, ceiling=1)
+    await lanes.enqueue_many(
+        [Submission(room(number % 2), job(number), b"") for number in range(10)]
+    )
+    first = await lanes.claim(100, 60_000, one_group=True)
+    second = await lanes.claim(100, 60_000, one_group=True)
+    assert [it.id for it in first] == [job(number) for number in (0, 2, 4, 6, 8)]
+    assert {it.group for it in second} == {room(1)}
+    await lanes.enqueue(room(0), job(10), b"")
+    await lanes.release(first[2:])
+    await lanes.complete(first[:1])
+    assert await lanes.claim(100, 60_000, one_group=True) == []
+    await lanes.complete(first[1:2])
+    assert [it.id for it in await lanes.claim(100, 60_000, one_group=True)] == [
+        job(number) for number in (4, 6, 8, 10)
+    ]
+
+
+async def test_stale_fencing_token_is_rejected_even_if_the_job_id_is_reused(
+    lanes: Lanes, redis: Redis
+) -> None:
+    await lanes.enqueue(room(1), job(1), b"old")
+    (old,) = await lanes.claim(1, 1_000)
+    await lanes.forget(room(1))
+    await lanes.enqueue(room(1), job(1), b"new")
+    (new,) = await lanes.claim(1, 1_000)
+    await lanes.complete([old])
+    await lanes.release([old])
+    assert await lanes.retry(old, "late") is Settlement.STALE
+    assert await lanes.extend([old, new], 1_000) == [new]
+    await travel(redis, 2_000)
+    await lanes.claim(1, 1_000)
+    assert await lanes.retry(new, "late") is Settlement.STALE
+    assert (await lanes.depth(room(1))).total == 1
+
+
+async def test_deleted_job_record_frees_its_slot(lanes: Lanes, redis: Redis) -> None:
+    await lanes.limit(room(1), 1)
+    await lanes.enqueue_many([Submission(room(1), job(number), b"") for number in range(4)])
+    await redis.hdel(f"{BASE}jobs", job(0))
+    (claimed,) = await lanes.claim(1, 1_000)
+    assert claimed.id == job(1)
+    await redis.hdel(f"{BASE}jobs", job(1))
+    await travel(redis, 2_000)
+    assert [it.id for it in await lanes.claim(1, 1_000)] == [job(2)]
+    assert await lanes.audit() == []
+
+
+async def test_audit_finds_and_repairs_manual_edits(lanes: Lanes, redis: Redis) -> None:
+    await lanes.enqueue_many(
+        [Submission(room(number % 5), job(number), b"") for number in range(30)]
+    )
+    await lanes.enqueue(room(6), job(40), b"", delay_ms=60_000)
+    await lanes.claim(3, 60_000)
+    assert await lanes.audit() == []
+    await redis.zadd(f"{BASE}gactive", {room(1): 7})
+    await redis.zrem(f"{BASE}gscheduled", room(6))
+    await redis.lpush(f"{BASE}ring", room(2), room(8))
+    await redis.zpopmin(f"{BASE}g:{room(3)}:pending")
+    await redis.hdel(f"{BASE}jobs", job(29))
+    await redis.set(f"{BASE}held", "foreign")
+    assert await lanes.audit() == ["held is a string, not a zset"]
+    assert len(await lanes.audit(repair=True)) == 7
+    assert await lanes.audit() == []
+    assert sum([len(await lanes.claim(5, 60_000)) for _ in range(10)]) == 26
+
+
+async def test_all_processes_use_the_default_ceiling_of_the_workers(redis: Redis) -> None:
+    workers = Lanes(redis, "cm", job_kind="JOB", ceiling=2)
+    shell = Lanes(redis, "cm", job_kind="JOB", ceiling=9)
+    await workers.enqueue_many([Submission(room(1), job(number), b"") for number in range(9)])
+    await workers.claim(5, 60_000)
+    assert await shell.audit() == []
+    assert (await shell.stats()).deepest[0].ceiling == 2
+    upgraded = Lanes(redis, "cm", job_kind="JOB", ceiling=4)
+    assert len(await upgraded.claim(5, 60_000)) == 2
+    assert await shell.audit() == []
+
+
+async def test_forget_does_not_strand_a_concurrent_enqueue(lanes: Lanes) -> None:
+    for number in range(60):
+        await lanes.pause(room(1))
+        forgetting = asyncio.create_task(lanes.forget(room(1)))
+        for _ in range(number):
+            await asyncio.sleep(0)
+        await lanes.enqueue(room(1), job(number), b"")
+        await forgetting
+        assert await lanes.audit() == []
+        await lanes.complete(await lanes.claim(1, 60_000))
+        assert (await lanes.depth(room(1))).total == 0
+
+
+async def test_stats_describe_the_queue_and_its_deepest_groups(lanes: Lanes, redis: Redis) -> None:
+    for group, count in ((1, 3), (2, 9), (3, 5)):
+        await lanes.enqueue_many(
+            [Submission(room(group), job(10 * group + it), b"") for it in range(count)]
+        )
+    await lanes.weight(room(2), 4)
+    await lanes.pause(room(3))
+    await lanes.claim(2, 60_000)
+    await travel(redis, 5_000)
+    stats = await lanes.stats(top=2, groups=[room(4)])
+    assert (stats.waiting, stats.in_flight, stats.groups) == (15, 2, 3)
+    assert 5_000 <= stats.longest_wait_ms < 10_000
+    assert [(it.id, it.waiting, it.weight, it.is_paused) for it in stats.deepest] == [
+        (room(2), 8, 4, False),
+        (room(3), 5, 1, True),
+        (room(4), 0, 1, False),
+    ]
+    assert 5_000 <= stats.deepest[0].oldest_ms < 10_000
+
+
+async def test_rewrite_changes_payloads_across_groups_and_states(lanes: Lanes) -> None:
+    await lanes.enqueue(room(1), job(1), b"Ana", lane=player(1))
+    (claimed,) = await lanes.claim(1, 60_000)
+    await lanes.enqueue(room(2), job(2), b"Ana", lane=player(1))
+    await lanes.enqueue(room(2), job(3), b"Ben", lane=player(2))
+    assert await lanes.rewrite(player(1), lambda job_id, _: job_id.encode()) == 2
+    await lanes.release([claimed])
+    payloads = {each.id: each.payload for each in await lanes.claim(10, 60_000)}
+    assert payloads == {job(1): job(1).encode(), job(2): job(2).encode(), job(3): b"Ben"}
+    assert await lanes.audit() == []

@@ -1,0 +1,131 @@
+"""Blocking waits: wake-ups, broken connections and cancellation."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import sys
+import time
+
+import pytest
+from redis.asyncio import Redis
+from redis.exceptions import ConnectionError as RedisConnectionError
+
+from engine.lanes import Job, Lanes, State, Submission
+from tests.engine.lanes.naming import job, room
+from tests.support.waiting import wait_until
+
+
+@pytest.fixture(autouse=True)
+def _long_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make a lost wake-up exceed the tests' timeouts."""
+    monkeypatch.setattr("engine.lanes.lanes._MAX_WAIT_MS", 4_500)
+
+
+async def _take_one(lanes: Lanes) -> Job:
+    jobs = await lanes.claim(1, 60_000)
+    while not jobs:
+        jobs = await lanes.claim(1, 60_000, block=True)
+    return jobs[0]
+
+
+async def _count_blocked(redis: Redis) -> int:
+    return int((await redis.info("clients"))["blocked_clients"])
+
+
+async def test_one_worker_wakes_per_job(lanes: Lanes, redis: Redis) -> None:
+    workers = [asyncio.create_task(_take_one(lanes)) for _ in range(20)]
+
+    async def are_all_blocked() -> bool:
+        return await _count_blocked(redis) == 20
+
+    await wait_until(are_all_blocked, "all are blocked")
+    async with asyncio.timeout(4):
+        await lanes.enqueue_many([Submission(room(1), job(number), b"") for number in range(20)])
+        assert len({it.id for it in await asyncio.gather(*workers)}) == 20
+
+
+async def test_no_wake_up_is_lost_between_claims(lanes: Lanes) -> None:
+    for number in range(1_000):
+        taker = asyncio.create_task(_take_one(lanes))
+        for _ in range(random.randint(0, 12)):
+            await asyncio.sleep(0)
+        await lanes.enqueue(room(1), job(number), b"")
+        async with asyncio.timeout(4):
+            await lanes.complete([await taker])
+
+
+async def test_wait_ends_when_a_delay_or_hold_expires(lanes: Lanes) -> None:
+    began_us = await lanes.now_us()
+    await lanes.enqueue(room(1), job(1), b"", delay_ms=100)
+    await lanes.enqueue(room(2), job(2), b"")
+    await lanes.hold(room(2), 200)
+    assert [(await _take_one(lanes)).id for _ in range(2)] == [job(1), job(2)]
+    assert 200_000 <= await lanes.now_us() - began_us < 4_000_000
+
+
+async def test_the_end_of_a_hold_wakes_a_worker(lanes: Lanes) -> None:
+    await lanes.hold(room(1), 60_000)
+    await lanes.enqueue(room(1), job(1), b"")
+    taker = asyncio.create_task(_take_one(lanes))
+    await lanes.hurry(room(1))
+    async with asyncio.timeout(4):
+        assert (await taker).id == job(1)
+
+
+async def test_endless_hold_does_not_cause_busy_polling(lanes: Lanes) -> None:
+    await lanes.hold(room(1), sys.maxsize)
+    assert await lanes.claim(1, 60_000) == []
+    began_s = time.monotonic()
+    await lanes.wait(50)
+    assert time.monotonic() - began_s >= 0.05
+
+
+async def test_paused_queue_blocks_workers_until_resumed(lanes: Lanes) -> None:
+    await lanes.pause_queue()
+    await lanes.enqueue(room(1), job(1), b"")
+    taker = asyncio.create_task(_take_one(lanes))
+    await asyncio.sleep(0.05)
+    assert not taker.done()
+    await lanes.resume_queue()
+    async with asyncio.timeout(4):
+        assert (await taker).id == job(1)
+
+
+async def test_a_broken_connection_is_an_error_and_the_next_call_works(
+    lanes: Lanes, redis: Redis
+) -> None:
+    blocked = asyncio.create_task(lanes.wait(60_000))
+    await wait_until(lambda: _count_blocked(redis), "it is blocked")
+    await redis.client_kill_filter(_type="normal", skipme=True)
+    with pytest.raises(RedisConnectionError):
+        await blocked
+    await lanes.enqueue(room(1), job(1), b"")
+    assert len(await lanes.claim(1, 60_000)) == 1
+
+
+async def test_cancellation_propagates_and_loses_no_job(lanes: Lanes) -> None:
+    """redis-py on Python 3.11 drops a cancellation that comes as a send ends. Here most do."""
+    seen: set[str] = set()
+
+    async def take() -> None:
+        while True:
+            jobs = await lanes.claim(1, 60_000)
+            seen.update(it.id for it in jobs)
+            await lanes.complete(jobs)
+
+    for number in range(500):
+        await lanes.enqueue(room(1), job(number), b"")
+        taker = asyncio.create_task(take())
+        for _ in range(random.randint(0, 30)):
+            await asyncio.sleep(0)
+        taker.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            async with asyncio.timeout(4):
+                await taker
+    left = {
+        it.id
+        for state in (State.WAITING, State.IN_FLIGHT)
+        for it in await lanes.browse(state, room(1), 500)
+    }
+    assert seen | left == {job(number) for number in range(500)}

@@ -1,0 +1,84 @@
+"""Runs a headless browser."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import tempfile
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+from unittest.mock import patch
+
+from playwright.async_api import Browser, BrowserContext, Page, async_playwright, expect
+
+from bot.runtime.logs import configure_logs
+from bot.runtime.startup import redis_server, run_until_signal
+from bot.settings import Settings, load_settings
+from tests.support.servers.tools import provide_chromium, require
+
+SCREENS: Final = Path(__file__).parents[2] / "docs" / "screens"
+PHONE: Final[dict[str, Any]] = {"viewport": {"width": 390, "height": 844}, "has_touch": True}
+SMALL_PHONE: Final[dict[str, Any]] = {"viewport": {"width": 320, "height": 568}, "has_touch": True}
+
+
+@asynccontextmanager
+async def open_browser() -> AsyncIterator[Browser]:
+    chromium = require(provide_chromium())
+    async with AsyncExitStack() as stack:
+        # Playwright's driver needs the variables too, and passes them on to the browser.
+        with patch.dict(os.environ, chromium.environment):
+            playwright = await stack.enter_async_context(async_playwright())
+        browser = await playwright.chromium.launch(executable_path=chromium.path)
+        try:
+            yield browser
+        finally:
+            await browser.close()
+
+
+def fill_screens(play: Callable[[Settings, str, asyncio.Event], Coroutine[Any, Any, None]]) -> None:
+    """Run ``play``, which takes pictures into ``SCREENS``, with an embedded Redis."""
+    configure_logs("warning", "console")
+    SCREENS.mkdir(exist_ok=True)
+    with tempfile.TemporaryDirectory() as data_dir:
+        settings = load_settings(Path(data_dir))
+        with redis_server(settings) as (redis_url, _):
+            run_until_signal(partial(play, settings, redis_url))
+
+
+class Player:
+    """Somebody at a page, who taps and reads."""
+
+    def __init__(self, page: Page) -> None:
+        self.page = page
+        self.errors: list[str] = []
+        page.on("pageerror", lambda error: self.errors.append(str(error)))
+
+    @classmethod
+    async def open(cls, browser: Browser, address: str, **device: Any) -> Player:
+        """Open the page, on a phone unless the test says otherwise, and wait for the room."""
+        context: BrowserContext = await browser.new_context(**(PHONE | device))
+        player = cls(await context.new_page())
+        await player.page.goto(address)
+        await expect(player.page.locator("body")).not_to_have_attribute("data-state", "loading")
+        return player
+
+    async def tap(self, *keys: int) -> None:
+        """Tap emoji by the numbers of their keys."""
+        for key in keys:
+            await self.page.locator("#keys button").nth(key).tap()
+
+    async def guess(self, *keys: int) -> str:
+        """Tap a guess and send it; answers what stands beside the slots."""
+        await self.tap(*keys)
+        await self.page.locator("#guess").tap()
+        score = self.page.locator("output", has_text="%")
+        end = self.page.locator("body[data-state=over]")  # it hides the score of the right guess
+        await expect(score.or_(end).first).to_be_attached(timeout=20_000)
+        return " ".join((await self.page.locator("output").inner_text()).split())
+
+    async def see(self, sentence: str) -> None:
+        """Wait until a sentence is shown."""
+        await expect(self.page.get_by_text(sentence).filter(visible=True).first).to_be_visible()

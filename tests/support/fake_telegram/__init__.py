@@ -1,0 +1,38 @@
+"""A strict fake of Telegram: a Bot API over HTTP, and the people who write to the bot.
+
+async with FakeTelegram() as telegram:
+    ana = telegram.user("Ana")
+    room = telegram.supergroup("Room", ana)
+    ...  # start a bot with telegram.url and telegram.token
+    await room.send(ana, "/newgame")
+    board = await room.wait_for("Round 1")
+    press = await room.press(ana, board, "🍎")
+    assert await press.answer == ""
+    telegram.assert_clean()
+"""
+
+from __future__ import annotations
+
+from tests.support.fake_telegram.chats import (
+    ANONYMOUS_ADMIN,
+    AUTO_FORWARD,
+    CHANNEL,
+    Chat,
+    Message,
+    Press,
+    User,
+)
+from tests.support.fake_telegram.faults import Fault
+from tests.support.fake_telegram.telegram import FakeTelegram
+
+__all__ = [
+    "ANONYMOUS_ADMIN",
+    "AUTO_FORWARD",
+    "CHANNEL",
+    "Chat",
+    "FakeTelegram",
+    "Fault",
+    "Message",
+    "Press",
+    "User",
+]

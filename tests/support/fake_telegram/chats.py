@@ -1,0 +1,440 @@
+"""People in chats: what they write and press, and what the bot has shown them."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, Literal
+
+from tests.support.fake_telegram.text import Json, find_commands
+
+if TYPE_CHECKING:
+    from tests.support.fake_telegram.telegram import FakeTelegram
+
+ChatKind = Literal["private", "group", "supergroup", "channel"]
+Status = Literal["creator", "administrator", "member", "restricted", "left", "kicked"]
+
+ids: Final = itertools.count(int(time.time()) % 1_000_000 * 10_000)
+"""Numbers of accounts, chats and updates. A second run on the same data goes on with new ones."""
+
+_RIGHTS: Final = (
+    "manage_chat delete_messages manage_video_chats restrict_members promote_members change_info "
+    "invite_users post_stories edit_stories delete_stories"
+)
+_PERMISSIONS: Final = (
+    "send_messages send_audios send_documents send_photos send_videos send_video_notes "
+    "send_voice_notes send_polls send_other_messages add_web_page_previews change_info "
+    "invite_users pin_messages manage_topics edit_tag react_to_messages"
+)
+
+
+def unix_ms() -> int:
+    """Milliseconds since 1970."""
+    return time.time_ns() // 1_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class User:
+    """An account."""
+
+    id: int
+    first_name: str
+    last_name: str = ""
+    username: str = ""
+    is_bot: bool = False
+    language_code: str = ""
+
+    def to_dict(self) -> Json:
+        """In the Bot API's words."""
+        fields: Json = {"id": self.id, "is_bot": self.is_bot, "first_name": self.first_name}
+        if self.last_name:
+            fields["last_name"] = self.last_name
+        if self.username:
+            fields["username"] = self.username
+        if self.language_code:
+            fields["language_code"] = self.language_code
+        return fields
+
+
+ANONYMOUS_ADMIN: Final = User(1087968824, "Group", username="GroupAnonymousBot", is_bot=True)
+"""Sends for admins who hide behind their group."""
+CHANNEL: Final = User(136817688, "Channel", username="Channel_Bot", is_bot=True)
+"""Sends for people who write as their channel."""
+AUTO_FORWARD: Final = User(777000, "Telegram")
+"""Forwards a channel's posts into the group that belongs to it."""
+_SOME_CHANNEL: Final = {"id": -1001000000001, "type": "channel", "title": "News"}
+
+
+@dataclass(slots=True)
+class Member:
+    """A member of a chat. The bot can ask Telegram about members that it has seen lately."""
+
+    user: User
+    status: Status = "member"
+    is_seen: bool = False
+
+    def to_dict(self) -> Json:
+        """In the Bot API's words."""
+        fields: Json = {"status": self.status, "user": self.user.to_dict()}
+        if self.status == "creator":
+            fields["is_anonymous"] = False
+        elif self.status == "administrator":
+            fields |= {f"can_{right}": True for right in _RIGHTS.split()}
+            fields |= {"is_anonymous": False, "can_be_edited": False}
+        elif self.status == "restricted":
+            fields |= {f"can_{permission}": False for permission in _PERMISSIONS.split()}
+            fields |= {"is_member": True, "until_date": 0}
+        elif self.status == "kicked":
+            fields["until_date"] = 0
+        return fields
+
+
+@dataclass(slots=True, eq=False)
+class Message:
+    """A message as the chat shows it now."""
+
+    id: int
+    chat: Chat
+    sender: User | None
+    text: str = ""
+    entities: list[Json] = field(default_factory=list)
+    topic: int = 0
+    """0: the chat itself, which a forum calls General."""
+    reply_to: Message | None = field(default=None, repr=False)
+    receiver: User | None = None
+    """The only one, beside the sender, who sees the message. Bots call it by ``ephemeral_id``."""
+    ephemeral_id: int = 0
+    keyboard: list[list[Json]] = field(default_factory=list)
+    html: str = ""
+    """The text of a bot's message as the bot wrote it."""
+    extra: Json = field(default_factory=dict)
+    """More fields of the Bot API's ``Message``."""
+    sent_ms: int = field(default_factory=unix_ms)
+    edited_ms: int = 0
+    is_deleted: bool = False
+    is_silent: bool = False
+    update: Json = field(default_factory=dict, repr=False)
+    """The newest update about it, if the bot got any."""
+
+    @property
+    def labels(self) -> list[str]:
+        """What is written on its buttons."""
+        return [button["text"] for row in self.keyboard for button in row]
+
+    @property
+    def thread_id(self) -> int:
+        """Its topic. Outside of topics it is the first message of a chain of replies."""
+        if self.topic or self.reply_to is None or self.chat.kind != "supergroup":
+            return self.topic
+        return self.reply_to.thread_id or self.reply_to.id
+
+    def to_dict(self, *, with_reply: bool = True) -> Json:
+        """In the Bot API's words."""
+        fields: Json = {
+            "message_id": self.id,
+            "date": self.sent_ms // 1_000,
+            "chat": self.chat.fields,
+            **self.extra,
+        }
+        if self.receiver is not None:
+            fields["message_id"] = 0
+            fields["ephemeral_message_id"] = self.ephemeral_id
+            fields["receiver_user"] = self.receiver.to_dict()
+        if self.sender is not None:
+            fields["from"] = self.sender.to_dict()
+        if self.text:
+            fields["text"] = self.text
+        if self.entities:
+            fields["entities"] = self.entities
+        if self.topic:
+            fields["is_topic_message"] = True
+        if thread_id := self.thread_id:
+            fields["message_thread_id"] = thread_id
+        if with_reply and self.reply_to is not None and not self.reply_to.is_deleted:
+            fields["reply_to_message"] = self.reply_to.to_dict(with_reply=False)
+        if self.keyboard:
+            fields["reply_markup"] = {"inline_keyboard": self.keyboard}
+        if self.edited_ms:
+            fields["edit_date"] = self.edited_ms // 1_000
+        return fields
+
+
+@dataclass(frozen=True, slots=True)
+class SentText:
+    """One text that the bot made a chat show, with a new message or by an edit."""
+
+    message: Message
+    text: str
+    sent_ms: int
+    is_edit: bool
+
+
+@dataclass(slots=True, eq=False)
+class Press:
+    """Somebody pressed a button; ``answer`` will be the text that the bot shows them.
+
+    ``url`` is the link that the bot opens instead of a text.
+    """
+
+    id: str
+    user: User
+    message: Message
+    data: str
+    answer: asyncio.Future[str]
+    is_expired: bool
+    url: str = ""
+    update: Json = field(default_factory=dict, repr=False)
+
+
+class Chat:
+    """A chat, and what people do in it; made by `FakeTelegram`.
+
+    Attributes:
+        members: by the user's id, the bot too. Whoever writes becomes one.
+        topics: of a forum; take one out to delete it.
+        closed_topics: those in which only admins can write; 0 is General.
+        messages: by id.
+        ephemeral_messages: those that one member and the bot see, by the id for that.
+        sent: every text that the bot made the chat show, in order.
+        successor: the supergroup that this group became.
+    """
+
+    def __init__(
+        self,
+        telegram: FakeTelegram,
+        chat_id: int,
+        kind: ChatKind,
+        title: str,
+        owner: User,
+        *,
+        is_forum: bool = False,
+    ) -> None:
+        self.telegram = telegram
+        self.id = chat_id
+        self.kind = kind
+        self.title = title
+        self.owner = owner
+        self.members = {owner.id: Member(owner, "creator"), telegram.bot.id: Member(telegram.bot)}
+        self.topics: set[int] = set()
+        self.closed_topics: set[int] = set()
+        self.messages: dict[int, Message] = {}
+        self.ephemeral_messages: dict[int, Message] = {}
+        self.sent: list[SentText] = []
+        self.successor: Chat | None = None
+        # A supergroup numbers its messages itself. Private chats and small groups share numbers.
+        self._message_ids = telegram.shared_message_ids
+        if kind in {"supergroup", "channel"}:
+            # A range of its own, so that a reply in the wrong chat is noticed.
+            self._message_ids = itertools.count(2 + next(ids) % 20_000 * 100_000)
+        self.fields: Json = {"id": chat_id, "type": kind}
+        self.fields |= {"title": title} if kind != "private" else {**owner.to_dict(), **self.fields}
+        if is_forum:
+            self.fields["is_forum"] = True
+
+    def create_message(
+        self, sender: User | None, text: str = "", entities: Sequence[Json] = ()
+    ) -> Message:
+        """A new message, of which the bot gets no update."""
+        message = Message(next(self._message_ids), self, sender, text, list(entities))
+        self.messages[message.id] = message
+        return message
+
+    def create_ephemeral_message(
+        self, sender: User, receiver: User, text: str, entities: Sequence[Json]
+    ) -> Message:
+        """A new message that only its sender and its receiver see."""
+        message = Message(0, self, sender, text, list(entities), receiver=receiver)
+        message.ephemeral_id = len(self.ephemeral_messages) + 1
+        self.ephemeral_messages[message.ephemeral_id] = message
+        return message
+
+    async def send(
+        self, sender: User, text: str, *, topic: int = 0, reply_to: Message | None = None
+    ) -> Message:
+        """Write a message."""
+        message = self.create_message(sender, text, find_commands(text))
+        message.topic, message.reply_to = topic, reply_to
+        if self.kind == "channel":
+            message.sender, message.extra = None, {"sender_chat": self.fields}
+            return await self._notify_bot(message, "channel_post")
+        if sender is ANONYMOUS_ADMIN:
+            message.extra = {"sender_chat": self.fields}
+        elif sender in {CHANNEL, AUTO_FORWARD}:
+            message.extra = {
+                "sender_chat": _SOME_CHANNEL,
+                "is_automatic_forward": sender is AUTO_FORWARD,
+            }
+        elif sender.id not in self.members:
+            self.members[sender.id] = Member(sender)
+        return await self._notify_bot(message)
+
+    async def send_privately(self, sender: User, command: str) -> Message:
+        """Write a command that only the bot sees. Apps do so soon after the bot declared it."""
+        name = command.removeprefix("/").partition("@")[0]
+        assert name in self.telegram.private_commands, f"{command} is seen by everybody"
+        entities = find_commands(command)
+        message = self.create_ephemeral_message(sender, self.telegram.bot, command, entities)
+        return await self._notify_bot(message)
+
+    async def summon_bot(self, user: User) -> Message:
+        """Write the bot's name in a chat that it isn't in. There it can post one answer."""
+        del self.members[self.telegram.bot.id]
+        message = self.create_message(user, f"@{self.telegram.bot.username}")
+        if self.telegram.supports_guests:
+            query = str(next(ids))
+            message.extra = {"guest_query_id": query}
+            self.telegram.guest_queries[query] = self
+            await self.telegram.updates.add("guest_message", message.to_dict())
+        return message
+
+    async def send_service(self, sender: User, fields: Json, *, topic: int = 0) -> Message:
+        """Write a service message about ``sender``, such as ``{"new_chat_title": "Room"}``."""
+        message = self.create_message(sender)
+        message.extra, message.topic = fields, topic
+        return await self._notify_bot(message)
+
+    async def edit(self, message: Message, text: str) -> None:
+        """Write something else in place of a message."""
+        message.text, message.entities, message.edited_ms = text, find_commands(text), unix_ms()
+        await self._notify_bot(message, "edited_message")
+
+    def list_comments(self, post: Message) -> list[Message]:
+        """What people see who read the comments of a channel's post: only replies in its thread."""
+        return [
+            message
+            for message in self.messages.values()
+            if message.thread_id == post.id and not message.is_deleted
+        ]
+
+    def delete(self, message: Message) -> None:
+        """Delete a message, as an admin may."""
+        message.is_deleted = True
+
+    async def press(
+        self,
+        user: User,
+        message: Message,
+        label: str = "",
+        *,
+        data: str = "",
+        is_expired: bool = False,
+        is_old: bool = False,
+        has_message: bool = True,
+    ) -> Press:
+        """Press a button by its label, or a former button by its data.
+
+        ``is_expired``: Telegram takes no answer any more. ``is_old``: the message is some days old,
+        so Telegram sends hardly anything of it, and nothing at all without ``has_message``.
+        """
+        if not data:
+            found = [
+                button for row in message.keyboard for button in row if button["text"] == label
+            ]
+            if not found:
+                raise ValueError(
+                    f"no button of message {message.id} says {label!r}, only {message.labels}"
+                )
+            data = found[0]["callback_data"]
+        answer: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        press = Press(str(next(ids)), user, message, data, answer, is_expired)
+        self.telegram.presses[press.id] = press
+        shown = (
+            {"chat": self.fields, "message_id": message.id, "date": 0}
+            if message.is_deleted or is_old
+            else message.to_dict()
+        )
+        content = {
+            "id": press.id,
+            "from": user.to_dict(),
+            "data": data,
+            "chat_instance": "1",
+        }
+        if has_message:
+            content["message"] = shown
+        press.update = await self.telegram.updates.add("callback_query", content)
+        return press
+
+    async def press_again(self, press: Press) -> None:
+        """Deliver the same press once more."""
+        await self.telegram.updates.add("callback_query", press.update["callback_query"])
+
+    async def open_topic(self, user: User, name: str) -> int:
+        """Open a topic of a forum, and return its id."""
+        topic = next(self._message_ids)
+        self.topics.add(topic)
+        await self.send_service(
+            user, {"forum_topic_created": {"name": name, "icon_color": 0}}, topic=topic
+        )
+        return topic
+
+    async def set_status(self, user: User, status: Status) -> None:
+        """Change the status of a user or the bot, such as ``administrator`` or ``kicked``.
+
+        In a private chat, whose person blocks the bot, that is ``kicked``, too.
+        """
+        old = self.members.get(user.id) or Member(user, "left")
+        self.members[user.id] = Member(user, status, old.is_seen)
+        content = {
+            "chat": self.fields,
+            "from": self.owner.to_dict(),
+            "date": unix_ms() // 1_000,
+            "old_chat_member": old.to_dict(),
+            "new_chat_member": self.members[user.id].to_dict(),
+        }
+        await self.telegram.updates.add(
+            "my_chat_member" if user is self.telegram.bot else "chat_member", content
+        )
+
+    async def migrate(
+        self, notices: Sequence[str] = ("migrate_to_chat_id", "migrate_from_chat_id")
+    ) -> Chat:
+        """Turn a group into a supergroup, and return that.
+
+        ``notices`` are the service messages about it, in the order in which the bot gets them.
+        """
+        self.successor = successor = self.telegram.supergroup(self.title, self.owner)
+        successor.members = self.members.copy()
+        bot = successor.members.pop(self.telegram.bot.id)
+        await successor.set_status(bot.user, bot.status)  # an update about joining comes first
+        for notice in notices:
+            chat, other = (self, successor) if notice == "migrate_to_chat_id" else (successor, self)
+            await chat.send_service(self.owner, {notice: other.id})
+        return successor
+
+    async def wait_for(self, text: str, times: int = 1, timeout_ms: int = 10_000) -> Message:
+        """Wait until ``text`` was part of so many messages, and return the newest of them."""
+        deadline_s = time.monotonic() + timeout_ms / 1_000
+        while len(found := [sent.message for sent in self.sent if text in sent.text]) < times:
+            if time.monotonic() > deadline_s:
+                shown = [sent.text for sent in self.sent]
+                raise AssertionError(
+                    f"{self.title} did not show {text!r} {times}x in {timeout_ms} ms, but {shown}"
+                )
+            await asyncio.sleep(0.002)
+        return found[-1]
+
+    async def _notify_bot(self, message: Message, kind: str = "message") -> Message:
+        if self._is_visible_to_bot(message):
+            if message.sender is not None and (member := self.members.get(message.sender.id)):
+                member.is_seen = True
+            message.update = await self.telegram.updates.add(kind, message.to_dict())
+        return message
+
+    def _is_visible_to_bot(self, message: Message) -> bool:
+        bot = self.members[self.telegram.bot.id]
+        if bot.status in {"left", "kicked"}:
+            return False
+        if (
+            self.telegram.reads_all
+            or self.kind == "private"
+            or bot.status == "administrator"
+            or not message.text
+        ):
+            return True
+        if message.reply_to is not None and message.reply_to.sender is bot.user:
+            return True
+        command, _, addressee = message.text.partition(" ")[0].partition("@")
+        return command.startswith("/") and addressee in {"", bot.user.username}

@@ -1,0 +1,44 @@
+"""A fake with Ana's and Ben's room, and the library that the product calls Telegram with."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+import pytest
+from telegram import Bot
+from telegram.request import HTTPXRequest
+
+from tests.support.fake_telegram import Chat, FakeTelegram, User
+
+
+def connect(url: str, token: str) -> Bot:
+    """Return a client without certificates. Loading them takes a fifth of a second."""
+    request, poll = (HTTPXRequest(httpx_kwargs={"verify": False}) for _ in range(2))
+    return Bot(token, base_url=f"{url}/bot", request=request, get_updates_request=poll)
+
+
+@pytest.fixture
+async def telegram() -> AsyncIterator[FakeTelegram]:
+    async with FakeTelegram(is_unlimited=True) as telegram:
+        yield telegram
+
+
+@pytest.fixture
+async def bot(telegram: FakeTelegram) -> AsyncIterator[Bot]:
+    async with connect(telegram.url, telegram.token) as bot:
+        yield bot
+
+
+@pytest.fixture
+def ana(telegram: FakeTelegram) -> User:
+    return telegram.user("Ana")
+
+
+@pytest.fixture
+def ben(telegram: FakeTelegram) -> User:
+    return telegram.user("Ben")
+
+
+@pytest.fixture
+def room(telegram: FakeTelegram, ana: User, ben: User) -> Chat:
+    return telegram.supergroup("Room", ana, ben)

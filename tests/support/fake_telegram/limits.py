@@ -1,0 +1,78 @@
+"""How many messages and edits Telegram bears, and what a 429 means for the calls after it."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict, deque
+from math import ceil
+from typing import Final
+
+from tests.support.fake_telegram.chats import Chat
+from tests.support.fake_telegram.errors import ApiError
+
+_GROUP_LIMIT: Final = (20, 60_000)
+"""Calls in any 60 seconds, wherever they begin."""
+_PRIVATE_LIMIT: Final = (3, 2_800)
+"""One a second, and short bursts. The network may move calls together by 200 ms."""
+_TOTAL_LIMIT: Final = (30, 1_000)
+_IN_FLIGHT_MS: Final = 50
+"""Calls so soon after a refusal were on their way when it was answered."""
+
+
+class RateLimits:
+    """Counts the visible calls of a bot. A refusal is a problem: a bot must know the limits.
+
+    Args:
+        problems: gets a line for each call that should not have been made.
+        is_unlimited: bear everything, and refuse only during a 429 that a test asked for.
+    """
+
+    def __init__(self, problems: list[str], *, is_unlimited: bool) -> None:
+        self._problems = problems
+        self._is_unlimited = is_unlimited
+        self._calls: defaultdict[int, deque[int]] = defaultdict(deque)
+        self._holds: dict[int, tuple[int, int]] = {}
+
+    def refuse(self, chat_id: int, retry_after_s: int) -> ApiError:
+        """A 429 to be answered, which holds for all visible calls to the chat."""
+        now_ms = time.monotonic_ns() // 1_000_000
+        self._holds[chat_id] = now_ms, now_ms + retry_after_s * 1_000
+        return _too_many_requests(retry_after_s)
+
+    def count(self, chat: Chat) -> None:
+        """Count a message or an edit.
+
+        Raises:
+            ApiError: it is one too many, or comes before an earlier 429 is over.
+        """
+        now_ms = time.monotonic_ns() // 1_000_000
+        began_ms, until_ms = self._holds.get(chat.id, (0, 0))
+        if now_ms < until_ms:
+            if began_ms + _IN_FLIGHT_MS <= now_ms < until_ms - _IN_FLIGHT_MS:
+                self._problems.append(
+                    f"{chat.title}: a call {until_ms - now_ms} ms before the end of a 429"
+                )
+            raise _too_many_requests(ceil((until_ms - now_ms) / 1_000))
+        if self._is_unlimited:
+            return
+        limits = {
+            chat.id: _PRIVATE_LIMIT if chat.kind == "private" else _GROUP_LIMIT,
+            0: _TOTAL_LIMIT,
+        }
+        for key, (most, window_ms) in limits.items():
+            calls = self._calls[key]
+            while calls and calls[0] <= now_ms - window_ms:
+                calls.popleft()
+            if len(calls) >= most:
+                self._problems.append(
+                    f"{chat.title if key else 'all chats'}: over {most} calls in {window_ms} ms"
+                )
+                raise self.refuse(chat.id, ceil((calls[0] + window_ms - now_ms) / 1_000))
+        for key in limits:
+            self._calls[key].append(now_ms)
+
+
+def _too_many_requests(retry_after_s: int) -> ApiError:
+    return ApiError(
+        429, f"Too Many Requests: retry after {retry_after_s}", retry_after=retry_after_s
+    )

@@ -1,0 +1,441 @@
+"""The methods of the Bot API that the product uses, with what Telegram refuses."""
+
+from __future__ import annotations
+
+import json
+import re
+import time
+from typing import TYPE_CHECKING, Any, Final
+
+from tests.support.fake_telegram.chats import Chat, Message, SentText, unix_ms
+from tests.support.fake_telegram.errors import ApiError, bad_request
+from tests.support.fake_telegram.text import Json, MarkupError, parse_html, utf16_length
+from tests.support.fake_telegram.webhook import Webhook
+
+if TYPE_CHECKING:
+    from tests.support.fake_telegram.telegram import FakeTelegram
+
+_LONGEST_TEXT: Final = 4_096
+_LONGEST_ANSWER: Final = 200
+_MOST_BUTTONS: Final = 100
+_LONGEST_DATA: Final = 64
+_MOST_UPDATES: Final = 100
+_LONGEST_POLL_MS: Final = 50_000
+_COMMAND: Final = re.compile(r"[a-z0-9_]{1,32}")
+_AS_JSON: Final = frozenset(
+    {
+        "allowed_updates",
+        "commands",
+        "entities",
+        "ephemeral_message_parameters",
+        "reply_markup",
+        "reply_parameters",
+        "result",
+        "scope",
+    }
+)
+"""Parameters that are JSON inside of a form."""
+_START: Final = r"\?start=[A-Za-z0-9_-]{1,64}"
+_NEW_METHODS: Final = frozenset({"answerGuestQuery", "setMySettings"})
+_GENERAL: Final = 1
+"""The id of a forum's General, which Telegram writes on messages but takes in no call."""
+_IN_FLIGHT_S: Final = 0.05
+_ANSWERABLE_MS: Final = 15_000
+_DELETABLE_MS: Final = 48 * 3_600_000
+
+
+class Methods:
+    """Carries out calls. Each method takes the parameters of a call, and returns its result."""
+
+    def __init__(self, telegram: FakeTelegram) -> None:
+        self._telegram = telegram
+        self._gone_since_s: dict[int, float] = {}
+        self._methods = {
+            "getMe": self._get_me,
+            "getUpdates": self._get_updates,
+            "setWebhook": self._set_webhook,
+            "deleteWebhook": self._delete_webhook,
+            "getWebhookInfo": self._get_webhook_info,
+            "setMySettings": self._set_my_settings,
+            "setMyCommands": self._set_my_commands,
+            "getChat": self._get_chat,
+            "getChatMember": self._get_chat_member,
+            "getChatAdministrators": self._get_chat_administrators,
+            "sendChatAction": self._send_chat_action,
+            "sendMessage": self._send_message,
+            "editMessageText": self._edit_message_text,
+            "editMessageReplyMarkup": self._edit_message_reply_markup,
+            "deleteMessage": self._delete_message,
+            "answerCallbackQuery": self._answer_callback_query,
+            "savePreparedInlineMessage": self._save_prepared_inline_message,
+            "answerGuestQuery": self._answer_guest_query,
+        }
+
+    def find(self, name: str) -> str:
+        """The name of a method as it is documented. Telegram takes it in any case."""
+        return next((method for method in self._methods if method.lower() == name.lower()), name)
+
+    async def call(self, name: str, parameters: Json) -> Any:
+        """Call a method.
+
+        Raises:
+            ApiError: Telegram would refuse that.
+        """
+        if self._telegram.is_old and name in _NEW_METHODS:
+            raise ApiError(404, "Not Found: method not found")
+        method = self._methods.get(name)
+        if method is None:
+            self._telegram.problems.append(f"{name}: a method that the fake doesn't know")
+            raise ApiError(404, "Not Found: method not found")
+        for parameter in _AS_JSON & parameters.keys():
+            if isinstance(parameters[parameter], str):
+                parameters[parameter] = json.loads(parameters[parameter])
+        return await method(parameters)
+
+    async def _carry_out_response(self, body: bytes) -> None:
+        """Call the method in the response to a post, if any. The bot never learns the result."""
+        parameters = json.loads(body)
+        if "method" not in parameters:
+            return
+        name = parameters.pop("method")
+        status = 200
+        try:
+            await self.call(name, parameters)
+        except ApiError as error:
+            status = error.status
+        self._telegram.calls[f"{name} by response", status] += 1
+
+    async def _get_me(self, _: Json) -> Json:
+        return {
+            **self._telegram.bot.to_dict(),
+            "can_join_groups": True,
+            "can_read_all_group_messages": self._telegram.reads_all,
+            "supports_guest_queries": self._telegram.supports_guests,
+            "supports_inline_queries": False,
+            "has_main_web_app": self._telegram.has_mini_app,
+        }
+
+    async def _get_updates(self, parameters: Json) -> list[Json]:
+        updates = self._telegram.updates
+        if updates.webhook is not None:
+            raise ApiError(409, "Conflict: can't use getUpdates method while webhook is active")
+        if "allowed_updates" in parameters:
+            updates.allow(parameters["allowed_updates"])
+        limit = min(int(parameters.get("limit", _MOST_UPDATES)), _MOST_UPDATES)
+        timeout_ms = min(int(parameters.get("timeout", 0)) * 1_000, _LONGEST_POLL_MS)
+        return await updates.poll(int(parameters.get("offset", 0)), limit, timeout_ms)
+
+    async def _set_webhook(self, parameters: Json) -> bool:
+        updates = self._telegram.updates
+        if not str(parameters.get("url", "")).startswith("http://"):  # Telegram's own wants https
+            raise bad_request("bad webhook: the fake posts to http:// alone")
+        if "allowed_updates" in parameters:
+            updates.allow(parameters["allowed_updates"])
+        webhook = Webhook(
+            parameters["url"],
+            str(parameters.get("secret_token", "")),
+            int(parameters.get("max_connections", 40)),
+            self._telegram.webhook_timeout_ms,
+            acknowledge=updates.acknowledge,
+            carry_out=self._carry_out_response,
+        )
+        await updates.set_webhook(webhook)
+        return True
+
+    async def _delete_webhook(self, _: Json) -> bool:
+        await self._telegram.updates.set_webhook(None)
+        return True
+
+    async def _get_webhook_info(self, _: Json) -> Json:
+        webhook = self._telegram.updates.webhook
+        info = {
+            "url": "",
+            "has_custom_certificate": False,
+            "pending_update_count": len(self._telegram.updates),
+        }
+        if webhook is not None:
+            info["url"] = webhook.url
+            if webhook.last_error:
+                info |= {
+                    "last_error_message": webhook.last_error,
+                    "last_error_date": unix_ms() // 1_000,
+                }
+        return info
+
+    async def _set_my_settings(self, parameters: Json) -> bool:
+        """Change the settings that are named, and leave the others."""
+        telegram = self._telegram
+        telegram.reads_all = parameters.pop("can_read_all_group_messages", telegram.reads_all)
+        telegram.supports_guests = parameters.pop(
+            "supports_guest_queries", telegram.supports_guests
+        )
+        if parameters:
+            raise self._problem(f"settings that the fake doesn't know: {parameters}", "BAD_SETTING")
+        return True
+
+    async def _set_my_commands(self, parameters: Json) -> bool:
+        for command in parameters["commands"]:
+            if not _COMMAND.fullmatch(command["command"]):
+                raise bad_request("BOT_COMMAND_INVALID")
+            if not 1 <= len(command["description"]) <= 256:
+                raise bad_request("BOT_COMMAND_DESCRIPTION_INVALID")
+        scope = parameters.get("scope", {"type": "default"})["type"]
+        scope += parameters.get("language_code") or ""
+        self._telegram.commands[scope] = [command["command"] for command in parameters["commands"]]
+        for command in parameters["commands"]:
+            if command.get("is_ephemeral") and not self._telegram.is_old:
+                self._telegram.private_commands.add(command["command"])
+        return True
+
+    async def _get_chat(self, parameters: Json) -> Json:
+        gifts = [
+            "unlimited_gifts",
+            "limited_gifts",
+            "unique_gifts",
+            "premium_subscription",
+            "gifts_from_channels",
+        ]
+        return {
+            **self._find_chat_id(parameters).fields,
+            "accent_color_id": 0,
+            "max_reaction_count": 11,
+            "accepted_gift_types": dict.fromkeys(gifts, False),
+        }
+
+    async def _get_chat_member(self, parameters: Json) -> Json:
+        chat = self._find_chat_id(parameters)
+        bot = chat.members[self._telegram.bot.id]
+        member = chat.members.get(int(parameters["user_id"]))
+        if member is None or not (member.is_seen or member is bot or bot.status == "administrator"):
+            raise bad_request("PARTICIPANT_ID_INVALID")
+        return member.to_dict()
+
+    async def _get_chat_administrators(self, parameters: Json) -> list[Json]:
+        chat = self._find_chat_id(parameters)
+        if chat.kind == "private":
+            raise bad_request("there are no administrators in the private chat")
+        return [
+            member.to_dict()
+            for member in chat.members.values()
+            if member.status in {"creator", "administrator"}
+            and (member.user is self._telegram.bot or not member.user.is_bot)
+        ]
+
+    async def _send_chat_action(self, parameters: Json) -> bool:
+        self._find_chat_id(parameters)
+        return True
+
+    async def _send_message(self, parameters: Json) -> Json:
+        chat = self._find_chat_id(parameters)
+        text, entities = self._read_text(parameters)
+        keyboard = self._read_keyboard(parameters, chat)
+        topic = self._read_topic(parameters, chat)
+        if "ephemeral_message_parameters" in parameters and not self._telegram.is_old:
+            return self._send_ephemeral_message(parameters, chat, text, entities)
+        reply_to = self._read_reply(parameters, chat, topic)
+        self._telegram.limits.count(chat)
+        message = chat.create_message(self._telegram.bot, text, entities)
+        message.html, message.keyboard = parameters["text"], keyboard
+        message.topic, message.reply_to = topic, reply_to
+        message.is_silent = bool(parameters.get("disable_notification"))
+        chat.sent.append(SentText(message, text, message.sent_ms, is_edit=False))
+        return message.to_dict()
+
+    def _send_ephemeral_message(
+        self, parameters: Json, chat: Chat, text: str, entities: list[Json]
+    ) -> Json:
+        """Answer an ephemeral message of a member. Telegram takes one for 15 seconds."""
+        receiver = parameters["ephemeral_message_parameters"]["receiver_user_id"]
+        answered = chat.ephemeral_messages.get(
+            parameters["reply_parameters"]["ephemeral_message_id"]
+        )
+        if answered is None or answered.sender is None or answered.sender.id != receiver:
+            raise self._problem(f"{chat.title}: an answer to nobody: {text}", "USER_ID_INVALID")
+        if answered.sent_ms < unix_ms() - _ANSWERABLE_MS:
+            raise bad_request("message to be replied not found")
+        self._telegram.limits.count(chat)
+        message = chat.create_ephemeral_message(self._telegram.bot, answered.sender, text, entities)
+        message.html = parameters["text"]
+        chat.sent.append(SentText(message, text, message.sent_ms, is_edit=False))
+        return message.to_dict()
+
+    async def _edit_message_text(self, parameters: Json) -> Json:
+        chat = self._find_chat_id(parameters)
+        text, entities = self._read_text(parameters)
+        keyboard = self._read_keyboard(parameters, chat)
+        message = self._find_message(parameters, chat, "edit")
+        if (text, entities, keyboard) == (message.text, message.entities, message.keyboard):
+            raise bad_request(
+                "message is not modified: specified new message content and reply markup are "
+                "exactly the same as a current content and reply markup of the message"
+            )
+        self._telegram.limits.count(chat)
+        message.text, message.entities, message.keyboard = text, entities, keyboard
+        message.html, message.edited_ms = parameters["text"], unix_ms()
+        chat.sent.append(SentText(message, text, message.edited_ms, is_edit=True))
+        return message.to_dict()
+
+    async def _edit_message_reply_markup(self, parameters: Json) -> Json:
+        chat = self._find_chat_id(parameters)
+        keyboard = self._read_keyboard(parameters, chat)
+        message = self._find_message(parameters, chat, "edit")
+        if keyboard == message.keyboard:
+            raise bad_request("message is not modified")
+        self._telegram.limits.count(chat)
+        message.keyboard = keyboard
+        return message.to_dict()
+
+    async def _delete_message(self, parameters: Json) -> bool:
+        message = self._find_message(parameters, self._find_chat_id(parameters), "delete")
+        if message.sent_ms < unix_ms() - _DELETABLE_MS:
+            raise bad_request("message can't be deleted for everyone")
+        message.is_deleted = True
+        return True
+
+    async def _answer_callback_query(self, parameters: Json) -> bool:
+        press = self._telegram.presses.get(parameters["callback_query_id"])
+        text = parameters.get("text", "")
+        url = parameters.get("url", "")
+        if url and not re.fullmatch(rf"https://t\.me/{self._telegram.bot.username}{_START}", url):
+            raise self._problem(f"a press that opens {url}", "URL_INVALID")
+        if utf16_length(text) > _LONGEST_ANSWER:
+            raise self._problem(
+                f"an answer to a press with {utf16_length(text)} characters", "MESSAGE_TOO_LONG"
+            )
+        if press is None or press.is_expired or press.answer.done():
+            raise bad_request(
+                "query is too old and response timeout expired or query ID is invalid"
+            )
+        press.url = url
+        press.answer.set_result(text)
+        return True
+
+    async def _save_prepared_inline_message(self, parameters: Json) -> Json:
+        content = parameters["result"]["input_message_content"]
+        self._telegram.prepared.append(content["message_text"])
+        number = len(self._telegram.prepared)
+        return {"id": f"prepared-{number}", "expiration_date": unix_ms() // 1_000 + 600}
+
+    async def _answer_guest_query(self, parameters: Json) -> Json:
+        """Post an answer that the bot can't edit by its number, as it isn't in the chat."""
+        chat = self._telegram.guest_queries.pop(parameters["guest_query_id"], None)
+        if chat is None:
+            raise bad_request(
+                "query is too old and response timeout expired or query ID is invalid"
+            )
+        result = parameters["result"]
+        if result["type"] != "article" or not result["title"] or len(result["id"]) > 64:
+            raise self._problem(f"an answer that the fake doesn't know: {result}", "RESULT_INVALID")
+        content = result["input_message_content"]
+        text, entities = self._read_text(content | {"text": content["message_text"]})
+        message = chat.create_message(self._telegram.bot, text, entities)
+        message.html = content["message_text"]
+        message.keyboard = self._read_keyboard(result, chat)
+        chat.sent.append(SentText(message, text, message.sent_ms, is_edit=False))
+        return {"inline_message_id": str(message.id)}
+
+    def _problem(self, problem: str, description: str) -> ApiError:
+        """Note what a bot must not do, and refuse it."""
+        self._telegram.problems.append(problem)
+        return bad_request(description)
+
+    def _find_chat_id(self, parameters: Json) -> Chat:
+        chat = self._telegram.chats.get(int(parameters["chat_id"]))
+        if chat is None:
+            raise bad_request("chat not found")
+        if chat.successor is not None:
+            raise bad_request(
+                "group chat was upgraded to a supergroup chat", migrate_to_chat_id=chat.successor.id
+            )
+        if chat.members[self._telegram.bot.id].status in {"left", "kicked"}:
+            if (
+                time.monotonic()
+                > self._gone_since_s.setdefault(chat.id, time.monotonic()) + _IN_FLIGHT_S
+            ):
+                self._telegram.problems.append(f"{chat.title}: another call after a 403")
+            is_private = chat.kind == "private"
+            reason = "blocked by the user" if is_private else f"kicked from the {chat.kind} chat"
+            raise ApiError(403, f"Forbidden: bot was {reason}")
+        self._gone_since_s.pop(chat.id, None)
+        return chat
+
+    def _find_message(self, parameters: Json, chat: Chat, purpose: str) -> Message:
+        """The bot's own message that it wants to edit or to delete."""
+        message = chat.messages.get(int(parameters["message_id"]))
+        if message is None or message.is_deleted:
+            raise bad_request(f"message to {purpose} not found")
+        if message.sender is not self._telegram.bot:
+            raise bad_request(f"message can't be {purpose.removesuffix('e')}ed")
+        return message
+
+    def _read_text(self, parameters: Json) -> tuple[str, list[Json]]:
+        text, entities = parameters["text"], parameters.get("entities", [])
+        if parameters.get("parse_mode"):
+            try:
+                text, entities = parse_html(text)
+            except MarkupError as error:
+                raise self._problem(
+                    f"{error}: {text!r}", f"can't parse entities: {error}"
+                ) from None
+        if not text.strip():
+            raise bad_request("message text is empty")
+        if utf16_length(text) > _LONGEST_TEXT:
+            raise self._problem(f"a text of {utf16_length(text)} characters", "message is too long")
+        return text, entities
+
+    def _read_keyboard(self, parameters: Json, chat: Chat) -> list[list[Json]]:
+        keyboard: list[list[Json]] = parameters.get("reply_markup", {}).get("inline_keyboard", [])
+        buttons = [button for row in keyboard for button in row]
+        if len(buttons) > _MOST_BUTTONS:
+            raise self._problem(f"a keyboard of {len(buttons)} buttons", "reply markup is too long")
+        for button in buttons:
+            size = len(button.get("callback_data", "").encode())
+            if not button["text"].strip() or size > _LONGEST_DATA or len(button) < 2:
+                raise self._problem(f"a button of {size} bytes: {button}", "BUTTON_DATA_INVALID")
+            if utf16_length(button.get("copy_text", {}).get("text", "-")) not in range(1, 257):
+                raise self._problem(f"a text to copy: {button}", "BUTTON_COPY_TEXT_INVALID")
+            if "web_app" in button and chat.kind != "private":
+                raise self._problem(
+                    f"{chat.title}: a web_app button outside of private chats",
+                    "BUTTON_TYPE_INVALID",
+                )
+        return keyboard
+
+    def _read_topic(self, parameters: Json, chat: Chat) -> int:
+        topic = int(parameters.get("message_thread_id", 0))
+        if topic == _GENERAL:
+            raise self._problem(
+                f"{chat.title}: thread 1, which is no address", "message thread not found"
+            )
+        if topic and topic not in chat.topics:
+            raise bad_request("message thread not found")
+        if (
+            topic in chat.closed_topics
+            and chat.members[self._telegram.bot.id].status != "administrator"
+        ):
+            raise bad_request("TOPIC_CLOSED")
+        return topic
+
+    def _read_reply(self, parameters: Json, chat: Chat, topic: int) -> Message | None:
+        reply = parameters.get("reply_parameters")
+        if reply is None:
+            return None
+        message = chat.messages.get(reply["message_id"])
+        if message is None:
+            origin = next(
+                (it for it in self._telegram.chats.values() if reply["message_id"] in it.messages),
+                None,
+            )
+            if origin is None or origin.successor is not chat:
+                self._telegram.problems.append(
+                    f"{chat.title}: a reply to another chat's message: {parameters['text']}"
+                )
+        elif message.topic != topic:
+            self._telegram.problems.append(
+                f"{chat.title}: a reply in another topic: {parameters['text']}"
+            )
+        if message is not None and not message.is_deleted:
+            return message
+        if not reply.get("allow_sending_without_reply"):
+            raise bad_request("message to be replied not found")
+        return None

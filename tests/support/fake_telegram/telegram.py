@@ -1,0 +1,147 @@
+"""The fake as a whole: a bot's account, its chats, and what a test asks about both."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections import Counter
+from types import TracebackType
+from typing import Final, Self
+
+from tests.support.fake_telegram.chats import Chat, ChatKind, Member, Message, Press, User, ids
+from tests.support.fake_telegram.faults import Fault
+from tests.support.fake_telegram.limits import RateLimits
+from tests.support.fake_telegram.methods import Methods
+from tests.support.fake_telegram.server import Server
+from tests.support.fake_telegram.updates import UpdateQueue
+
+_TOKEN: Final = "4242:FAKE-token-that-opens-nothing-at-all-00"  # noqa: S105 - of this fake alone
+_FIRST_USER: Final = 6_000_000_000
+"""Accounts and chats have more than 32 bits, as Telegram's newer ones do."""
+_FIRST_GROUP: Final = -4_000_000_000
+_FIRST_SUPERGROUP: Final = -1_002_000_000_000
+
+
+class FakeTelegram:
+    """Telegram for one bot, over HTTP while it is entered.
+
+    Args:
+        port: of the loopback; 0: a free one.
+        reads_all: in groups the bot gets every message; else only commands, and replies to it.
+        is_unlimited: bear any number of messages, for floods.
+        webhook_timeout_ms: how long a bot may take for a post.
+
+    Attributes:
+        url, token: what the bot needs to know.
+        bot: its account.
+        is_old: a server of Bot API 9. It has none of the newer methods, and ignores newer fields.
+        supports_guests: whether people can call the bot in chats that it isn't in.
+        guest_queries: such calls that the bot hasn't answered, with the chat of each.
+        has_mini_app: whether @BotFather was told of its Mini App.
+        faults: what goes wrong next; a test appends to it.
+        problems: what the bot did that Telegram doesn't bear, a line each.
+        calls: the number of calls by method and status, as in ``calls["sendMessage", 200]``.
+        commands: what the bot's menu offers, by scope.
+        private_commands: commands that only their sender and the bot see in a group.
+        updates: what the bot has not acknowledged yet.
+    """
+
+    def __init__(
+        self,
+        port: int = 0,
+        *,
+        reads_all: bool = True,
+        is_unlimited: bool = False,
+        webhook_timeout_ms: int = 60_000,
+    ) -> None:
+        self.url = ""
+        self.token = _TOKEN
+        self.bot = User(4242, "Codemojex", username="codemojex_bot", is_bot=True)
+        self.reads_all = reads_all
+        self.is_old = False
+        self.supports_guests = False
+        self.has_mini_app = False
+        self.webhook_timeout_ms = webhook_timeout_ms
+        self.chats: dict[int, Chat] = {}
+        self.shared_message_ids = itertools.count(2 + next(ids) % 20_000 * 100_000)
+        self.presses: dict[str, Press] = {}
+        self.guest_queries: dict[str, Chat] = {}
+        self.faults: list[Fault] = []
+        self.problems: list[str] = []
+        self.calls: Counter[tuple[str, int]] = Counter()
+        self.commands: dict[str, list[str]] = {}
+        self.private_commands: set[str] = set()
+        self.prepared: list[str] = []  # texts of messages that players can send to any chat
+        self.updates = UpdateQueue()
+        self.limits = RateLimits(self.problems, is_unlimited=is_unlimited)
+        self.methods = Methods(self)
+        self._port = port
+        self._server = Server(self)
+
+    async def __aenter__(self) -> Self:
+        self.url = f"http://127.0.0.1:{await self._server.start(self._port)}"
+        return self
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
+        await self.updates.set_webhook(None)
+        await self._server.close()
+
+    def user(
+        self,
+        first_name: str,
+        last_name: str = "",
+        username: str = "",
+        language_code: str = "",
+        *,
+        is_bot: bool = False,
+    ) -> User:
+        """A new account."""
+        id_ = _FIRST_USER + next(ids)
+        return User(id_, first_name, last_name, username, is_bot, language_code)
+
+    def private(self, user: User) -> Chat:
+        """The chat of ``user`` with the bot."""
+        return self.chats.get(user.id) or self._create_chat(
+            user.id, "private", user.first_name, user
+        )
+
+    def group(self, title: str, owner: User, *members: User) -> Chat:
+        """A new small group with the bot in it, which may become a supergroup."""
+        return self._create_chat(_FIRST_GROUP - next(ids), "group", title, owner, *members)
+
+    def supergroup(self, title: str, owner: User, *members: User, is_forum: bool = False) -> Chat:
+        """A new supergroup with the bot in it; a forum has topics."""
+        chat_id = _FIRST_SUPERGROUP - next(ids)
+        return self._create_chat(chat_id, "supergroup", title, owner, *members, is_forum=is_forum)
+
+    def channel(self, title: str, owner: User) -> Chat:
+        """A new channel with the bot in it."""
+        return self._create_chat(_FIRST_SUPERGROUP - next(ids), "channel", title, owner)
+
+    async def post_again(self, message: Message, copies: int = 1) -> list[int]:
+        """Post the update about a message several times at once, and return the statuses."""
+        webhook = self.updates.webhook
+        assert webhook is not None, "there is no webhook"
+        return await asyncio.gather(*(webhook.post(message.update) for _ in range(copies)))
+
+    def assert_clean(self) -> None:
+        """Fail if the bot did something that Telegram forbids."""
+        assert not self.problems, "\n".join(self.problems)
+
+    def _create_chat(
+        self,
+        chat_id: int,
+        kind: ChatKind,
+        title: str,
+        owner: User,
+        *members: User,
+        is_forum: bool = False,
+    ) -> Chat:
+        chat = self.chats[chat_id] = Chat(self, chat_id, kind, title, owner, is_forum=is_forum)
+        chat.members = {user.id: Member(user) for user in members} | chat.members
+        return chat

@@ -1,0 +1,137 @@
+"""How updates reach the bot: by polling, or as posts to its webhook."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator
+
+import httpx
+import pytest
+from telegram import Bot, Update
+from telegram.error import Conflict
+
+from tests.support.fake_telegram import Chat, FakeTelegram, User
+from tests.support.fake_telegram.conftest import connect
+from tests.support.fake_telegram.http_messages import read_http
+from tests.support.waiting import wait_until
+
+
+def texts(updates: tuple[Update, ...]) -> list[str | None]:
+    return [update.message.text for update in updates if update.message is not None]
+
+
+async def test_an_offset_acknowledges_what_is_before_it(
+    telegram: FakeTelegram, bot: Bot, room: Chat, ana: User
+) -> None:
+    for number in range(120):
+        await room.send(ana, str(number))
+    updates = await bot.get_updates()
+    assert texts(updates) == [str(number) for number in range(100)]
+    assert texts(await bot.get_updates(updates[-1].update_id, limit=2)) == ["99", "100"]
+    assert texts(await bot.get_updates(-1)) == ["119"]
+    assert len(telegram.updates) == 1
+
+
+async def test_a_poll_waits_and_a_second_one_ends_it(
+    telegram: FakeTelegram, bot: Bot, room: Chat, ana: User
+) -> None:
+    older = asyncio.create_task(bot.get_updates(timeout=20))
+    await asyncio.wait({older}, timeout=0.1)
+    async with connect(telegram.url, telegram.token) as second_process:
+        newer = asyncio.create_task(second_process.get_updates(timeout=20))
+        with pytest.raises(Conflict, match="terminated by other getUpdates"):
+            await older
+        await room.send(ana, "at last")
+        assert texts(await newer) == ["at last"]
+
+
+async def test_only_the_kinds_that_the_bot_wants_are_offered(
+    bot: Bot, room: Chat, ana: User, ben: User
+) -> None:
+    await room.set_status(ben, "administrator")
+    assert await bot.get_updates(allowed_updates=["chat_member", "edited_message"]) == ()
+    await room.set_status(ben, "member")
+    await room.edit(await room.send(ana, "old"), "new")
+    member, edited = await bot.get_updates()
+    assert member.chat_member is not None
+    assert edited.edited_message is not None
+
+
+class Receiver:
+    """A bot's webhook. It answers once ``open`` is set, and with ``refusals`` first."""
+
+    def __init__(self) -> None:
+        self.posts: list[tuple[str | None, str]] = []
+        self.refusals: list[int] = []
+        self.open = asyncio.Event()
+        self.in_flight: Counter[str] = Counter()
+
+    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        try:
+            while True:
+                _, headers, body = await read_http(reader)
+                update = Update.de_json(httpx.Response(200, content=body).json())
+                line = update.message.chat.title or "" if update.message else "press"
+                self.posts.append((headers.get("x-telegram-bot-api-secret-token"), line))
+                self.in_flight[line] += 1
+                await self.open.wait()
+                self.in_flight[line] -= 1
+                status = self.refusals.pop(0) if self.refusals else 200
+                writer.write(f"HTTP/1.1 {status} -\r\nContent-Length: 2\r\n\r\n{{}}".encode())
+        except EOFError:
+            writer.close()
+
+
+@pytest.fixture
+async def receiver(bot: Bot) -> AsyncIterator[Receiver]:
+    receiver = Receiver()
+    server = await asyncio.start_server(receiver.serve, "127.0.0.1", 0)
+    port = server.sockets[0].getsockname()[1]
+    address = f"http://127.0.0.1:{port}/hook"
+    await bot.set_webhook(address, secret_token="s-1")  # noqa: S106 - opens nothing
+    yield receiver
+    receiver.open.set()
+    await bot.delete_webhook()
+    server.close()
+
+
+async def test_one_post_is_in_flight_a_chat_beside_presses_and_other_chats(
+    telegram: FakeTelegram, receiver: Receiver, room: Chat, ana: User
+) -> None:
+    other = telegram.supergroup("Other", ana)
+    message = await room.send(ana, "1")
+    for chat in (room, other, other):
+        await chat.send(ana, "2")
+    await room.press(ana, message, data="x")
+    await wait_until(
+        lambda: receiver.in_flight == {"Room": 1, "Other": 1, "press": 1}, "three lines are posted"
+    )
+    receiver.open.set()
+    await telegram.updates.wait_until_acknowledged()
+    assert Counter(receiver.posts) == {("s-1", "Room"): 2, ("s-1", "Other"): 2, ("s-1", "press"): 1}
+
+
+async def test_what_is_not_answered_with_2xx_is_posted_again_in_order(
+    telegram: FakeTelegram, bot: Bot, receiver: Receiver, room: Chat, ana: User
+) -> None:
+    receiver.refusals = [503, 302, 500]
+    receiver.open.set()
+    message = await room.send(ana, "1")
+    await telegram.updates.wait_until_acknowledged()
+    assert len(receiver.posts) == 4
+    assert (
+        await bot.get_webhook_info()
+    ).last_error_message == "Wrong response from the webhook: 500"
+    assert await telegram.post_again(message, copies=3) == [200, 200, 200]
+    with pytest.raises(Conflict, match="while webhook is active"):
+        await bot.get_updates()
+
+
+async def test_a_post_that_is_not_answered_in_time_comes_again(
+    telegram: FakeTelegram, bot: Bot, receiver: Receiver, room: Chat, ana: User
+) -> None:
+    telegram.webhook_timeout_ms = 100
+    await bot.set_webhook((await bot.get_webhook_info()).url)
+    await room.send(ana, "1")
+    await wait_until(lambda: len(receiver.posts) == 2, "it came again")

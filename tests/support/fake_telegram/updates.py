@@ -1,0 +1,103 @@
+"""Updates for the bot, kept until it has acknowledged them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from itertools import islice, takewhile
+from typing import Final
+
+from tests.support.fake_telegram.chats import ids
+from tests.support.fake_telegram.errors import ApiError
+from tests.support.fake_telegram.text import Json
+from tests.support.fake_telegram.webhook import Webhook
+
+_ONLY_ON_REQUEST: Final = frozenset({"chat_member", "guest_message"})
+_OTHER_POLL: Final = (
+    "terminated by other getUpdates request; make sure that only one bot instance is running"
+)
+
+
+class UpdateQueue:
+    """Unacknowledged updates in the order of their ids.
+
+    Attributes:
+        next_id: the id of the next update; after an idle week Telegram goes on at any number.
+        webhook: where updates are posted to, if the bot wants that.
+    """
+
+    def __init__(self) -> None:
+        self.next_id = next(ids)
+        self.webhook: Webhook | None = None
+        self._updates: dict[int, Json] = {}
+        self._kinds: frozenset[str] = frozenset()
+        self._waiting_poll: asyncio.Future[None] | None = None
+
+    def __len__(self) -> int:
+        return len(self._updates)
+
+    def allow(self, kinds: Iterable[str]) -> None:
+        """Offer only these kinds of updates. An empty list means the default kinds."""
+        self._kinds = frozenset(kinds)
+
+    async def add(self, kind: str, content: Json) -> Json:
+        """Offer an update, and return it; an empty one where the bot doesn't want its kind."""
+        if kind not in self._kinds if self._kinds else kind in _ONLY_ON_REQUEST:
+            return {}
+        update = {"update_id": self.next_id, kind: content}
+        self._updates[self.next_id] = update
+        self.next_id += 1
+        if self.webhook is not None:
+            self.webhook.push(update)
+        elif self._waiting_poll is not None and not self._waiting_poll.done():
+            self._waiting_poll.set_result(None)
+        await asyncio.sleep(
+            0
+        )  # whoever sends thousands leaves a bot on the same event loop its turns
+        return update
+
+    async def poll(self, offset: int, limit: int, timeout_ms: int) -> list[Json]:
+        """Acknowledge the updates before ``offset``, and return or wait for the next ones.
+
+        A negative offset acknowledges all but so many from the end.
+
+        Raises:
+            ApiError: 409, as another poll began or a webhook was set.
+        """
+        self.end_poll(_OTHER_POLL)
+        before = takewhile(lambda update_id: update_id < offset, self._updates)
+        for update_id in list(self._updates)[:offset] if offset < 0 else list(before):
+            del self._updates[update_id]
+        if not self._updates and timeout_ms:
+            waiting = self._waiting_poll = asyncio.get_running_loop().create_future()
+            try:
+                await asyncio.wait({waiting}, timeout=timeout_ms / 1_000)
+                if waiting.done():
+                    waiting.result()
+            finally:
+                waiting.cancel()
+        return list(islice(self._updates.values(), limit))
+
+    def end_poll(self, reason: str) -> None:
+        """Answer 409 to a poll that waits."""
+        if self._waiting_poll is not None and not self._waiting_poll.done():
+            self._waiting_poll.set_exception(ApiError(409, f"Conflict: {reason}"))
+
+    async def set_webhook(self, webhook: Webhook | None) -> None:
+        """Post all unacknowledged and new updates to a webhook, or to none."""
+        self.end_poll("terminated by setWebhook request")
+        if self.webhook is not None:
+            await self.webhook.close()
+        self.webhook = webhook
+        if webhook is not None:
+            for update in self._updates.values():
+                webhook.push(update)
+
+    def acknowledge(self, update: Json) -> None:
+        """Forget an update."""
+        self._updates.pop(update["update_id"], None)
+
+    async def wait_until_acknowledged(self) -> None:
+        """Return once the bot has acknowledged everything."""
+        while self._updates:  # noqa: ASYNC110 - an event for it would cost each update
+            await asyncio.sleep(0.002)

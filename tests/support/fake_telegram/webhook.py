@@ -1,0 +1,144 @@
+"""Posts updates to the bot, as Telegram does.
+
+One post is in flight for the messages of a chat, and one for the presses of a player. An update
+that isn't answered with 2xx is posted again: at once, and then after growing pauses.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import deque
+from collections.abc import Awaitable, Callable
+from typing import Final
+from urllib.parse import urlsplit
+
+from tests.support.fake_telegram.http_messages import read_http, to_json
+from tests.support.fake_telegram.text import Json
+
+_FIRST_PAUSE_S: Final = 0.02
+"""Telegram's pauses are longer, but tests have no time."""
+_LONGEST_PAUSE_S: Final = 1.0
+
+Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+class Webhook:
+    """One address that a bot has set.
+
+    Args:
+        url: plain HTTP.
+        secret: proves to the bot who posts; empty: nothing does.
+        max_connections: most posts in flight.
+        timeout_ms: how long the bot may take for one.
+        acknowledge: called with each update that was answered with 2xx.
+        carry_out: called with the body of such an answer, if it has one.
+    """
+
+    def __init__(
+        self,
+        url: str,
+        secret: str,
+        max_connections: int,
+        timeout_ms: int,
+        *,
+        acknowledge: Callable[[Json], None],
+        carry_out: Callable[[bytes], Awaitable[None]],
+    ) -> None:
+        self.url = url
+        self.last_error = ""
+        self._address = urlsplit(url)
+        headers = f"Host: {self._address.netloc}\r\nContent-Type: application/json\r\n"
+        headers += f"X-Telegram-Bot-Api-Secret-Token: {secret}\r\n" if secret else ""
+        self._head = f"POST {self._address.path or '/'} HTTP/1.1\r\n{headers}Content-Length: "
+        self._timeout_s = timeout_ms / 1_000
+        self._acknowledge = acknowledge
+        self._carry_out = carry_out
+        self._lines: dict[tuple[bool, int], deque[Json]] = {}
+        self._tasks = {asyncio.create_task(self._abort_late_posts())}
+        self._in_flight: dict[asyncio.StreamWriter, float] = {}
+        self._free = asyncio.Semaphore(max_connections)
+        self._idle: list[Connection] = []
+
+    def push(self, update: Json) -> None:
+        """Post ``update`` once those before it in its line are acknowledged."""
+        _, (kind, content) = update.items()
+        is_press = kind == "callback_query"
+        line = is_press, content["from" if is_press else "chat"]["id"]
+        if line in self._lines:
+            self._lines[line].append(update)
+            return
+        self._lines[line] = deque([update])
+        task = asyncio.create_task(self._post_line(line))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def close(self) -> None:
+        """Post no more; whatever is in flight may have arrived, and is not acknowledged."""
+        tasks = list(self._tasks)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        for _, writer in self._idle:
+            writer.close()
+
+    async def post(self, update: Json) -> int:
+        """Post an update now, whatever became of it before, and return the status of the answer.
+
+        Raises:
+            OSError, EOFError: the bot is not there, or did not answer.
+        """
+        body = to_json(update).encode()
+        async with self._free:
+            reader, writer = await self._connect()
+            self._in_flight[writer] = time.monotonic()
+            try:
+                writer.write(f"{self._head}{len(body)}\r\n\r\n".encode() + body)
+                status_line, headers, answer = await read_http(reader)
+            except BaseException:
+                writer.close()
+                raise
+            finally:
+                del self._in_flight[writer]
+            if headers.get("connection") == "close":
+                writer.close()
+            else:
+                self._idle.append((reader, writer))
+        status = int(status_line.split()[1])
+        if answer and 200 <= status < 300:
+            await self._carry_out(answer)
+        return status
+
+    async def _abort_late_posts(self) -> None:
+        """Watch all posts by one timer: a timer for each would be a fifth of their cost."""
+        while True:
+            await asyncio.sleep(self._timeout_s / 4)
+            for writer, began_s in self._in_flight.items():
+                if time.monotonic() > began_s + self._timeout_s:
+                    writer.transport.abort()
+
+    async def _connect(self) -> Connection:
+        while self._idle:
+            reader, writer = self._idle.pop()
+            if not reader.at_eof():
+                return reader, writer
+            writer.close()
+        return await asyncio.open_connection(self._address.hostname, self._address.port or 80)
+
+    async def _post_line(self, line: tuple[bool, int]) -> None:
+        updates = self._lines[line]
+        pause_s = 0.0
+        while updates:
+            try:
+                status = await self.post(updates[0])
+                error = "" if 200 <= status < 300 else f"Wrong response from the webhook: {status}"
+            except (OSError, EOFError) as failure:
+                error = str(failure) or type(failure).__name__
+            if error:
+                self.last_error = error
+                await asyncio.sleep(pause_s)
+                pause_s = min(2 * pause_s, _LONGEST_PAUSE_S) or _FIRST_PAUSE_S
+            else:
+                self._acknowledge(updates.popleft())
+                pause_s = 0.0
+        del self._lines[line]

@@ -1,0 +1,127 @@
+"""Runs bots and workers on real servers, for floods, chaos and benchmarks."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import time
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Final, Self
+
+from bot.runtime.valkey import EmbeddedValkey
+from tests.support.servers.postgres import PostgresServer
+
+PORT: Final = 10_000 + os.getpid() % 20_000
+"""Differs between runs, and lies below the ports that the system gives to clients."""
+_START_S: Final = 60
+
+
+class Installation:
+    """A bot and workers on Valkey and PostgreSQL.
+
+    Enter it from the main thread, outside of any event loop. Then call ``configure`` and ``start``.
+
+    Args:
+        home: the directory for data and logs.
+        is_durable: whether the servers write to disk before they answer. Needed to kill them.
+    """
+
+    def __init__(self, home: Path, *, is_durable: bool = True) -> None:
+        self.home = home
+        if is_durable:
+            self.valkey = EmbeddedValkey(home / "valkey")
+            self.postgres = PostgresServer(
+                {"fsync": "on", "synchronous_commit": "on", "full_page_writes": "on"}
+            )
+        else:
+            self.valkey = EmbeddedValkey(home / "valkey", options={"appendfsync": "no"})
+            self.postgres = PostgresServer()
+        self.database_url = ""
+        self.python = sys.executable
+        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self._environment: dict[str, str] = {}
+        self._stack = ExitStack()
+
+    def __enter__(self) -> Self:
+        with ExitStack() as stack:
+            stack.enter_context(self.valkey)
+            stack.enter_context(self.postgres)
+            stack.callback(self.stop)
+            self.database_url = self.postgres.url(self.postgres.create_database())
+            self._stack = stack.pop_all()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    def configure(self, telegram_url: str, token: str, **settings: str) -> None:
+        """Set the environment of the processes, and migrate the database."""
+        inherited = {
+            name: value for name, value in os.environ.items() if not name.startswith("CODEMOJEX_")
+        }
+        self._environment = inherited | {
+            "TELEGRAM_TOKEN": token,
+            "CODEMOJEX_TELEGRAM_API": telegram_url,
+            "REDIS_URL": self.valkey.url,
+            "DATABASE_URL": self.database_url,
+            **settings,
+        }
+        subprocess.run(
+            self._command("migrate"),
+            cwd=self.home,  # the project's directory may have settings in .env
+            env=self._environment,
+            check=True,
+            stdout=subprocess.DEVNULL,
+        )
+
+    def start(self, name: str) -> None:
+        """Start ``up``, ``bot`` or a worker, and return once it is ready."""
+        log = self.home / f"{name}.log"
+        environment = self._environment
+        command = name if name in {"up", "bot"} else "worker"
+        if command == "worker":
+            environment = environment | {"CODEMOJEX_LISTEN": "127.0.0.1:0"}
+        with log.open("ab") as output:
+            seen = output.tell()
+            self.processes[name] = subprocess.Popen(
+                self._command(command),
+                cwd=self.home,
+                env=environment,
+                stdout=output,
+                stderr=output,
+                start_new_session=True,
+            )
+        deadline_s = time.monotonic() + _START_S
+        while b"is ready" not in log.read_bytes()[seen:]:
+            if self.processes[name].poll() is not None or time.monotonic() > deadline_s:
+                raise RuntimeError(
+                    f"{name} did not start; its log ends: {log.read_text()[-2_000:]}"
+                )
+            time.sleep(0.01)
+
+    def kill(self, name: str) -> None:
+        """Kill a process."""
+        self.processes[name].kill()
+        self.processes[name].wait()
+
+    def restart_valkey(self) -> None:
+        """Kill Valkey, and start it again with its data. This changes its address."""
+        assert self.valkey.pid is not None
+        os.kill(self.valkey.pid, signal.SIGKILL)
+        self.valkey.__exit__(None, None, None)
+        self.valkey.__enter__()
+
+    def stop(self) -> None:
+        """Stop all processes, and wait until they have ended."""
+        for process in self.processes.values():
+            if process.poll() is None:
+                process.send_signal(signal.SIGCONT)
+                process.terminate()
+        for process in self.processes.values():
+            process.wait(timeout=60)
+
+    def _command(self, command: str) -> list[str]:
+        return [self.python, "-m", "bot.cli", command]

@@ -1,0 +1,78 @@
+"""Unpacks Debian's packages into a folder. Needs apt, but no root, and installs nothing."""
+
+import platform
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from html import escape
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+from bot.runtime.programs import InstallError, run_installer
+
+CHROMIUM_PACKAGES: Final = (
+    "chromium-headless-shell",
+    "chromium-common",
+    "fonts-dejavu-core",
+    "fonts-noto-color-emoji",
+    "libatomic1",  # for Playwright's Node.js
+)
+_FONTS: Final = """<fontconfig>
+  <dir>{folder}/usr/share/fonts</dir>
+  <cachedir>{folder}/font-cache</cachedir>
+  <alias><family>sans-serif</family><prefer><family>DejaVu Sans</family></prefer></alias>
+  <alias><family>system-ui</family><prefer><family>DejaVu Sans</family></prefer></alias>
+  <alias><family>monospace</family><prefer><family>DejaVu Sans Mono</family></prefer></alias>
+</fontconfig>
+"""
+
+
+def unpack_chromium(folder: Path) -> None:
+    """Unpack Chromium with fonts, and with the libraries that this machine lacks."""
+    options = ["--download-only", "--reinstall", "--no-install-recommends"]
+    with _unpack_downloads(folder) as cache:
+        _run_apt(cache, "install", *options, *CHROMIUM_PACKAGES)
+    (folder / "fonts.conf").write_text(_FONTS.format(folder=escape(str(folder))))
+
+
+def make_chromium_environment(folder: Path) -> dict[str, str]:
+    """Return the variables that point Chromium to the unpacked libraries and fonts."""
+    lib = f"lib/{platform.machine()}-linux-gnu"
+    return {
+        "LD_LIBRARY_PATH": f"{folder}/usr/{lib}:{folder}/{lib}:{folder}/usr/{lib}/pulseaudio",
+        "FONTCONFIG_FILE": str(folder / "fonts.conf"),
+    }
+
+
+def unpack_promtool(folder: Path) -> None:
+    with _unpack_downloads(folder) as cache:
+        try:
+            _run_apt(cache, "download", "promtool")
+        except InstallError:  # Before Debian 13, promtool has no package of its own.
+            _run_apt(cache, "download", "prometheus")
+
+
+@contextmanager
+def _unpack_downloads(folder: Path) -> Iterator[Path]:
+    """Yield a private cache for apt, then unpack the packages that were downloaded into it."""
+    if shutil.which("apt-get") is None:
+        raise InstallError("this system has no apt")
+    with TemporaryDirectory() as name:
+        cache = Path(name)
+        (cache / "lists/partial").mkdir(parents=True)
+        (cache / "archives/partial").mkdir(parents=True)
+        _run_apt(cache, "update")
+        yield cache
+        for package in cache.glob("archives/*.deb"):
+            run_installer("dpkg-deb", "--extract", package, folder)
+
+
+def _run_apt(cache: Path, *arguments: str) -> None:
+    options = [
+        f"--option=Dir::State::Lists={cache}/lists",
+        f"--option=Dir::Cache={cache}",
+        "--option=Debug::NoLocking=1",
+        "--option=Acquire::Languages=none",
+    ]
+    run_installer("apt-get", "-qq", *options, *arguments, cwd=cache / "archives")

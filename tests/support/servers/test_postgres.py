@@ -1,0 +1,24 @@
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+
+from sqlalchemy import text
+
+from engine.store.database import Database
+from tests.support.servers.postgres import PostgresServer
+
+
+async def test_a_killed_server_starts_again_though_one_of_its_processes_ends_late() -> None:
+    with PostgresServer() as server:
+        database = Database(server.url("postgres"))
+        async with database.reading() as sql:
+            pid = (await sql.execute(text("SELECT pg_backend_pid()"))).scalar_one()
+            os.kill(pid, signal.SIGSTOP)
+            server.kill()
+            resume = f"until grep -q 'still in use' {server.log}; do :; done; kill -CONT {pid}"
+            with subprocess.Popen(["/bin/sh", "-c", resume]):  # noqa: ASYNC220 - it runs meanwhile
+                server.start()
+        await database.close()
+        assert server.execute("SELECT 1") == "1"

@@ -1,0 +1,200 @@
+"""Provides the programs that tests need, and downloads missing ones on first use.
+
+``make tools`` runs this module, so that no download counts against the timeout of a test.
+"""
+
+import os
+import shutil
+import sys
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cache
+from importlib.metadata import version
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final, TypeVar
+
+import pytest
+
+from bot.errors import ProgramError
+from bot.runtime.programs import (
+    CondaPackage,
+    InstallError,
+    install_once,
+    read_version,
+    run_installer,
+)
+from bot.runtime.valkey import choose_server
+from tests.support.servers import debian
+
+T = TypeVar("T")
+
+_LOCKS: Final = Path(__file__).with_name("locks")
+POSTGRES: Final = CondaPackage("postgresql", "18.*", _LOCKS / "postgresql.lock")
+PROMETHEUS: Final = CondaPackage("prometheus", "2.*", _LOCKS / "prometheus.lock")
+REDIS_7: Final = CondaPackage("redis-server", "7.0.*", _LOCKS / "redis-server.lock")
+
+_BROWSERS: Final = (
+    "chromium",
+    "chromium-browser",
+    "google-chrome",
+    "/Applications/Google Chrome.app/Contents/MacOS/Google Chrome",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Missing:
+    """A tool that is not installed and could not be downloaded."""
+
+    name: str
+    reason: str
+
+    def __str__(self) -> str:
+        return f"{self.name} is not installed and its download failed ({self.reason})"
+
+
+@dataclass(frozen=True, slots=True)
+class Chromium:
+    """A browser and the variables that it needs. ``path`` is None for Playwright's own build."""
+
+    path: Path | None
+    environment: dict[str, str]
+
+
+def require(tool: T | Missing) -> T:
+    """Return a tool. If it is missing, skip the test, or fail it if ``CI`` is set."""
+    if not isinstance(tool, Missing):
+        return tool
+    if os.environ.get("CI"):
+        pytest.fail(str(tool), pytrace=False)
+    pytest.skip(str(tool))
+
+
+@cache
+def provide_chromium() -> Chromium | Missing:
+    """Prefer an installed browser, then Debian's packages, then Playwright's download."""
+    for name in _BROWSERS:
+        path = shutil.which(name)
+        if path and read_version(path):  # Ubuntu's chromium-browser may be a stub
+            return Chromium(Path(path), {})
+    revision = f"{debian.CHROMIUM_PACKAGES} {version('playwright')}"
+    try:
+        folder = install_once("chromium", _download_chromium, revision)
+    except InstallError as error:
+        return Missing("Chromium", str(error))
+    shell = folder / "usr/lib/chromium/chromium-headless-shell"
+    if shell.exists():
+        return Chromium(shell, debian.make_chromium_environment(folder))
+    return Chromium(None, {"PLAYWRIGHT_BROWSERS_PATH": str(folder)})
+
+
+def _download_chromium(folder: Path) -> None:
+    try:
+        debian.unpack_chromium(folder)
+    except InstallError as error:
+        problem = _download_with_playwright(folder)
+        if problem:
+            raise InstallError(f"{error}; {problem}") from None
+
+
+def _download_with_playwright(folder: Path) -> str | None:
+    """Return what went wrong, or None. Playwright's own errors are stack traces."""
+    playwright = ["env", f"PLAYWRIGHT_BROWSERS_PATH={folder}", sys.executable, "-m", "playwright"]
+    try:
+        run_installer(*playwright, "install", "--only-shell", "chromium")
+    except InstallError:
+        return "`playwright install` failed too"
+    try:
+        run_installer(*playwright, "screenshot", "about:blank", folder / "trial.png")
+    except InstallError:
+        return "Playwright's build does not start, try `playwright install-deps`"
+    return None
+
+
+@cache
+def provide_promtool() -> Path | Missing:
+    """Prefer an installed promtool, then Debian's package, then conda-forge's."""
+    if path := shutil.which("promtool"):
+        return Path(path)
+    if shutil.which("apt-get"):
+        with suppress(InstallError):
+            return install_once("promtool", debian.unpack_promtool) / "usr/bin/promtool"
+    try:
+        return PROMETHEUS.install() / "promtool"
+    except InstallError as error:
+        return Missing("promtool", str(error))
+
+
+@cache
+def provide_redis_7() -> Path | Missing:
+    """Prefer an installed Redis 7, then conda-forge's. Debian 13 has only Redis 8."""
+    path = shutil.which("redis-server")
+    if path and "Redis server v=7." in read_version(path):
+        return Path(path)
+    try:
+        return REDIS_7.install() / "redis-server"
+    except InstallError as error:
+        return Missing("Redis 7", str(error))
+
+
+@cache
+def provide_postgres() -> Path:
+    """Return the folder with ``postgres``, ``initdb`` and ``psql``.
+
+    Raises:
+        ProgramError: the download failed, and no PostgreSQL is installed.
+    """
+    if own := find_named_program("CODEMOJEX_TEST_POSTGRES"):
+        return own.resolve().parent
+    try:
+        return POSTGRES.install()
+    except InstallError as error:
+        problem = f"cannot download PostgreSQL ({error})"
+    debian_servers = Path("/usr/lib/postgresql").glob("*/bin/postgres")
+    path = shutil.which("postgres") or max(debian_servers, default=None)
+    if path is None:
+        raise ProgramError(
+            f"{problem}; check the network, or run `sudo apt install postgresql` or "
+            "`brew install postgresql`"
+        )
+    sys.stderr.write(f"codemojex: {problem}; tests use {path}\n")
+    return Path(path).resolve().parent
+
+
+def find_named_program(variable: str) -> Path | None:
+    """Return the program in an environment variable, or None if the variable is not set."""
+    name = os.environ.get(variable)
+    if not name:
+        return None
+    path = shutil.which(name)
+    if path is None:
+        raise ProgramError(f"{variable} names {name}, which is not on PATH; correct or unset it")
+    return Path(path)
+
+
+def _provide_valkey() -> Path:
+    with TemporaryDirectory() as data_dir:
+        return choose_server(Path(data_dir))
+
+
+def _provide_all() -> None:
+    providers: list[Callable[[], object]] = [
+        _provide_valkey,
+        provide_postgres,
+        provide_redis_7,
+        provide_promtool,
+        provide_chromium,
+    ]
+    with ThreadPoolExecutor() as pool:
+        downloads = [pool.submit(provider) for provider in providers]
+    for download in downloads:
+        download.result()
+
+
+if __name__ == "__main__":
+    try:
+        _provide_all()
+    except ProgramError as error:
+        sys.exit(f"codemojex: {error}")

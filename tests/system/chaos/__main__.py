@@ -1,0 +1,82 @@
+"""``make chaos``: plays rounds while processes and servers are killed, stopped and cut off.
+
+After each round no guess may be lost or counted twice, and each answer must have reached its chat.
+Otherwise the exit code is 1.
+"""
+
+from __future__ import annotations
+
+import argparse
+import random
+import secrets
+import sys
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+
+import uvloop
+
+from bot.runtime.logs import configure_logs
+from tests.support.fake_telegram import FakeTelegram
+from tests.support.installation import Installation
+from tests.system.chaos.playing import Chaos, Outcome
+
+
+def run(troubles: Sequence[str], seed: str, *, is_polling: bool) -> list[Outcome]:
+    """Play a round for each trouble on a new installation. Stop at the first breach."""
+
+    async def play(installation: Installation) -> list[Outcome]:
+        outcomes: list[Outcome] = []
+        async with (
+            FakeTelegram(is_unlimited=True) as telegram,
+            Chaos(installation, telegram, random.Random(seed), is_polling=is_polling) as chaos,
+        ):
+            while len(outcomes) < len(troubles) and not (outcomes and outcomes[-1].breaches):
+                outcome = await chaos.play(troubles[len(outcomes)])
+                outcomes.append(outcome)
+                sys.stdout.write(
+                    f"{outcome.what}: {outcome.guesses} guesses, {outcome.repeated} answers "
+                    "repeated\n"
+                )
+                sys.stdout.writelines(f"  {breach}\n" for breach in outcome.breaches)
+                sys.stdout.flush()
+        return outcomes
+
+    with (
+        tempfile.TemporaryDirectory(prefix="codemojex-chaos-") as home,
+        Installation(Path(home)) as installation,
+    ):
+        return uvloop.run(play(installation))
+
+
+def main() -> int:
+    """Play half of the rounds with a webhook, and half by polling."""
+    parser = argparse.ArgumentParser(prog="python -m tests.system.chaos", description=__doc__)
+    parser.add_argument(
+        "--rounds",
+        type=int,
+        default=30,
+        help="rounds with a kill; some with other troubles are added",
+    )
+    parser.add_argument(
+        "--seed", default=secrets.token_hex(4), help="repeat the troubles of an earlier run"
+    )
+    options = parser.parse_args()
+    configure_logs("error", "console")
+    sys.stdout.write(f"seed {options.seed}\n")
+    kills, others = ["kill"] * -(-options.rounds // 2), max(1, options.rounds // 20)
+    outcomes = run(
+        kills + ["stop", "cut", "cut", "twice"] * others, f"{options.seed} posts", is_polling=False
+    )
+    outcomes += run(kills + ["stop", "cut"] * others, f"{options.seed} polls", is_polling=True)
+    breaches = sum(len(outcome.breaches) for outcome in outcomes)
+    sys.stdout.write(
+        f"{len(outcomes)} rounds, {sum(outcome.guesses for outcome in outcomes):,} guesses: "
+        f"{breaches} breaches, {sum(outcome.repeated for outcome in outcomes)} answers seen once "
+        "more\n"
+    )
+    return 1 if breaches else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,129 @@
+"""Lets chats play while a slot moves or a primary fails, and measures their waits."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import time
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import httpx
+from pydantic import SecretStr
+from sqlalchemy import select
+
+from bot.settings import Settings, load_settings
+from engine.store.tables import guesses
+from tests.bot.telegram.guessing import open_database, read_round, start_round
+from tests.support.fake_telegram import FakeTelegram
+from tests.support.installation import PORT, Installation
+from tests.support.waiting import wait_until
+
+_CHATS: Final = 24
+_PATIENCE_MS: Final = 60_000
+_SETTINGS: Final = {
+    "CODEMOJEX_REDIS_REPLICAS": "1",
+    "CODEMOJEX_CALLS_PER_SECOND": "0",
+    "CODEMOJEX_LISTEN": f"127.0.0.1:{PORT}",
+    "CODEMOJEX_PUBLIC_URL": f"http://127.0.0.1:{PORT}",
+}
+
+
+@asynccontextmanager
+async def open_drill(home: Path, redis_url: str, *, partitions: int) -> AsyncIterator[Drill]:
+    """Start a bot and two workers, and open the rounds."""
+    variables = _SETTINGS | {"REDIS_URL": redis_url, "CODEMOJEX_PARTITIONS": str(partitions)}
+    with Installation(home, is_durable=False) as installation:
+        async with FakeTelegram(is_unlimited=True) as telegram:
+            installation.configure(telegram.url, telegram.token, **variables)
+            names = ("bot", "worker 1", "worker 2")
+            await asyncio.gather(*(asyncio.to_thread(installation.start, name) for name in names))
+            database = {"database_url": SecretStr(installation.database_url)}
+            settings = load_settings().model_copy(update=database)
+            players = [_Player(telegram, number) for number in range(_CHATS)]
+            await asyncio.gather(*(player.open_round(settings) for player in players))
+            yield Drill(settings, players)
+            await wait_until(_is_ready, "the bot reports that it is ready", poll_ms=100)
+            await asyncio.to_thread(installation.stop)
+            telegram.assert_clean()
+
+
+async def _is_ready() -> bool:
+    async with httpx.AsyncClient(trust_env=False) as client:
+        response = await client.get(f"http://127.0.0.1:{PORT}/health/ready")
+    return response.is_success
+
+
+class Drill:
+    def __init__(self, settings: Settings, players: list[_Player]) -> None:
+        self._settings = settings
+        self._players = players
+
+    async def play_through(self, trouble: Callable[[], None]) -> float:
+        """Cause trouble while all chats guess. Returns the longest wait in seconds.
+
+        Fails unless each guess was answered, and counted once.
+        """
+        stop = asyncio.Event()
+        async with asyncio.TaskGroup() as group:
+            playing = [group.create_task(player.play(stop)) for player in self._players]
+            await self._wait_for_answers()
+            await asyncio.to_thread(trouble)
+            await self._wait_for_answers()
+            stop.set()
+        await self._check_counts()
+        return max(task.result() for task in playing)
+
+    async def _wait_for_answers(self) -> None:
+        """Wait until each chat has got three more answers."""
+        goals = {player: len(player.answered) + 3 for player in self._players}
+
+        def is_reached() -> bool:
+            return all(len(player.answered) >= goal for player, goal in goals.items())
+
+        await wait_until(is_reached, "all chats are answered", _PATIENCE_MS, poll_ms=20)
+
+    async def _check_counts(self) -> None:
+        sent: Counter[str] = Counter()
+        for player in self._players:
+            sent.update(player.answered)
+        async with open_database(self._settings) as database, database.reading() as sql:
+            sources = await sql.execute(select(guesses.c.source))
+            assert Counter(sources.scalars()) == sent
+
+
+class _Player:
+    """The only player of a group. ``answered`` has the sources of the answered guesses."""
+
+    def __init__(self, telegram: FakeTelegram, number: int) -> None:
+        self._user = telegram.user(f"Player {number}")
+        self._chat = telegram.supergroup(f"Room {number}", self._user)
+        self._wrong_guesses: Iterator[str] = iter(())
+        self.answered: list[str] = []
+
+    async def open_round(self, settings: Settings) -> None:
+        secret, _ = await start_round(settings, self._chat, self._user, "normal 60")
+        round_ = await read_round(settings, self._chat)
+        keys = round_.theme.emoji_of(round_.keyboard)
+        rows = map("".join, itertools.permutations(keys, round_.size.places))
+        self._wrong_guesses = (row for row in rows if row != secret)
+
+    async def play(self, stop: asyncio.Event) -> float:
+        """Guess again after each answer, until ``stop``. Returns the longest wait in seconds."""
+        longest_s = 0.0
+        while not stop.is_set():
+            guess = next(self._wrong_guesses)
+            is_answered = partial(self._shows, guess, len(self._chat.sent))
+            sent_at = time.monotonic()
+            message = await self._chat.send(self._user, guess)
+            await wait_until(is_answered, "a guess is answered", _PATIENCE_MS, poll_ms=20)
+            longest_s = max(longest_s, time.monotonic() - sent_at)
+            self.answered.append(f"{self._chat.id}:{message.id}")
+        return longest_s
+
+    def _shows(self, guess: str, first_message: int) -> bool:
+        return any(guess in sent.text for sent in self._chat.sent[first_message:])

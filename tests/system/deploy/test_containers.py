@@ -1,0 +1,106 @@
+"""The compose file, the image, the example of settings and their list agree with the program."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any, Final
+
+import yaml
+
+from bot.runtime.programs import read_version
+from bot.runtime.valkey import EmbeddedValkey, choose_server
+from bot.settings import PREFIX, Settings
+
+ROOT: Final = Path(__file__).parents[3]
+SERVICES: Final[dict[str, dict[str, Any]]] = yaml.safe_load(
+    (ROOT / "docker-compose.yml").read_text()
+)["services"]
+DEFAULTS: Final = {
+    str(field.validation_alias or PREFIX + name.upper()): field.default
+    for name, field in Settings.model_fields.items()
+}
+
+
+def test_compose_knows_every_word_of_its_file() -> None:
+    command = [sys.executable, "-m", "check_jsonschema", "--builtin-schema", "vendor.compose-spec"]
+    done = subprocess.run(
+        [*command, ROOT / "docker-compose.yml"], check=False, capture_output=True, text=True
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_bots_and_workers_start_once_servers_answer_and_the_database_is_migrated() -> None:
+    for name in ("bot", "worker"):
+        assert {other: how["condition"] for other, how in SERVICES[name]["depends_on"].items()} == {
+            "migrate": "service_completed_successfully",
+            "postgres": "service_healthy",
+            "valkey": "service_healthy",
+        }
+    assert all("healthcheck" in SERVICES[name] for name in ("bot", "worker", "valkey", "postgres"))
+
+
+def test_only_the_profile_https_listens_outside_the_host() -> None:
+    for service in SERVICES.values():
+        for port in service.get("ports", ()):
+            assert port.startswith("127.0.0.1:") or service["profiles"] == ["https"]
+
+
+def test_mounted_files_exist() -> None:
+    """Docker mounts an empty directory instead of a missing file."""
+    sources = re.findall(r"\./([^:\s]+):/", (ROOT / "docker-compose.yml").read_text())
+    assert sources
+    assert [source for source in sources if not (ROOT / source).exists()] == []
+
+
+def test_valkey_keeps_what_it_answered_as_the_embedded_one_does(tmp_path: Path) -> None:
+    words = SERVICES["valkey"]["command"][1:]
+    options = {
+        name.removeprefix("--"): value for name, value in zip(words[::2], words[1::2], strict=True)
+    }
+    assert options.pop("maxmemory"), "without a limit the kernel kills it instead"
+    assert options == {
+        "appendonly": "yes",
+        "appendfsync": "always",
+        "save": "",
+        "maxmemory-policy": "noeviction",
+    }
+    assert options.items() <= EmbeddedValkey(tmp_path)._options.items()
+    # conda-forge publishes patch releases later than the official image.
+    tag = SERVICES["valkey"]["image"].partition(":")[2]
+    major, minor, _patch = tag.split(".")
+    assert f"v={major}.{minor}." in read_version(choose_server(tmp_path))
+
+
+def test_the_example_has_settings_that_exist_and_no_secret() -> None:
+    example = dict(
+        re.findall(r"^#?([A-Z_]+)=(.*)$", (ROOT / ".env.example").read_text(), re.MULTILINE)
+    )
+    assert set(example) <= {"POSTGRES_PASSWORD", "COMPOSE_PROFILES", *DEFAULTS}
+    assert set(example.values()) == {""}
+
+
+def test_the_docs_list_every_setting_with_its_default() -> None:
+    rows = re.findall(
+        r"^\| `([A-Z_]+)` \| (.*?) *\|", (ROOT / "docs/configuration.md").read_text(), re.MULTILINE
+    )
+    assert [name for name, _ in rows if name not in DEFAULTS] == []
+    assert {name: default.strip("`") for name, default in rows if DEFAULTS[name] is not None} == {
+        name: str(default).lower() for name, default in DEFAULTS.items() if default is not None
+    }
+    assert {name for name, _ in rows} == set(DEFAULTS)
+
+
+def test_the_image_is_made_of_files_that_exist_and_reach_the_build() -> None:
+    dockerfile = (ROOT / "deploy/Dockerfile").read_text()
+    copied = {
+        source
+        for line in re.findall(r"^COPY (?!--from)(.*)$", dockerfile, re.MULTILINE)
+        for source in shlex.split(line)[:-1]
+    }
+    ignored = (ROOT / ".dockerignore").read_text().splitlines()
+    assert copied == {line[1:] for line in ignored if line.startswith("!")}
+    assert all((ROOT / source).exists() for source in copied)

@@ -1,0 +1,94 @@
+"""Alerts fire when they should, and name a remedy. Prometheus can run the dashboard's queries."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+import yaml
+
+from bot.monitoring.alerts import Alert
+from tests.support.servers.tools import provide_promtool, require
+
+ROOT: Final = Path(__file__).parents[3]
+PROMETHEUS: Final = ROOT / "deploy/prometheus"
+RULES: Final = yaml.safe_load((PROMETHEUS / "alerts.yml").read_text())
+ALERTS: Final[dict[str, dict[str, Any]]] = {
+    rule["alert"]: rule for rule in RULES["groups"][0]["rules"]
+}
+DASHBOARD: Final = json.loads((ROOT / "deploy/grafana/codemojex.json").read_text())
+
+
+def promtool(*arguments: str, folder: Path = PROMETHEUS) -> subprocess.CompletedProcess[str]:
+    program = require(provide_promtool())
+    return subprocess.run(
+        [program, *arguments], cwd=folder, check=False, capture_output=True, text=True
+    )
+
+
+def test_prometheus_can_read_the_example_and_its_rules() -> None:
+    done = promtool("check", "config", "prometheus.yml")
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_alerts_fire_for_what_they_are_about_and_nothing_near_it() -> None:
+    done = promtool("test", "rules", "alerts_test.yml")
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("name", ALERTS)
+def test_every_condition_of_an_alert_is_tried(name: str, tmp_path: Path) -> None:
+    """Without any one of its lines, or at all, the scenarios must fail."""
+    shutil.copy(PROMETHEUS / "alerts_test.yml", tmp_path)
+    expression = ALERTS[name]["expr"]
+    conditions = [line for line in expression.splitlines() if re.match(r" +(and|or|unless) ", line)]
+    for condition in [*conditions, None]:
+        rules = [
+            rule
+            if rule["alert"] != name
+            else rule
+            | {"expr": expression.replace(condition, "") if condition else "vector(0) > 1"}
+            for rule in ALERTS.values()
+        ]
+        (tmp_path / "alerts.yml").write_text(
+            yaml.safe_dump({"groups": [{"name": "codemojex", "rules": rules}]})
+        )
+        assert promtool("test", "rules", "alerts_test.yml", folder=tmp_path).returncode != 0, (
+            condition
+        )
+
+
+def test_every_alert_has_its_section_of_what_to_do() -> None:
+    headings = re.findall(
+        r"^### (Codemojex\w+)$", (ROOT / "docs/operations.md").read_text(), re.MULTILINE
+    )
+    assert headings == list(ALERTS)
+    for name, rule in ALERTS.items():
+        assert rule["annotations"]["runbook"] == f"docs/operations.md#{name.lower()}"
+
+
+def test_the_operators_chat_has_the_same_alerts_with_the_same_delays() -> None:
+    of_chat = {(alert.rule, f"{alert.delay_ms // 60_000}m") for alert in Alert}
+    assert of_chat == {(name, rule.get("for", "0m")) for name, rule in ALERTS.items()}
+
+
+def test_prometheus_can_read_what_the_dashboard_asks(tmp_path: Path) -> None:
+    asked = [target["expr"] for panel in DASHBOARD["panels"] for target in panel["targets"]]
+    filled = [
+        expression.replace("$__rate_interval", "1m").replace("$job", "codemojex")
+        for expression in asked
+    ]
+    rules = [
+        {"record": "panel", "expr": expression, "labels": {"n": str(n)}}
+        for n, expression in enumerate(filled)
+    ]
+    (tmp_path / "panels.yml").write_text(
+        yaml.safe_dump({"groups": [{"name": "panels", "rules": rules}]})
+    )
+    done = promtool("check", "rules", "panels.yml", folder=tmp_path)
+    assert done.returncode == 0, done.stdout + done.stderr
