@@ -32,7 +32,7 @@ _INTERVAL_S: Final = 10
 _GUESSES: Final = 12
 """Of a round. The last one is right."""
 _JOINING_A_SECOND: Final = 20
-_LONGEST_WAIT_MS: Final = 300_000
+_MAX_WAIT_MS: Final = 300_000
 
 
 Waits = Mapping[str, list[float]]
@@ -124,7 +124,7 @@ class Group:
         await wait_until(
             lambda: any(is_answer(sent) for sent in self.chat.sent[seen:]),
             f"{self.chat.title} shows an answer to {text}",
-            timeout_ms=_LONGEST_WAIT_MS,
+            timeout_ms=_MAX_WAIT_MS,
             poll_ms=20,
         )
         self._waits[kind].append((time.perf_counter() - began_at) * 1_000)

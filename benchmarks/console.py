@@ -68,7 +68,7 @@ async def _measure(installation: Installation, runs: int) -> list[Figure]:
         settings = Settings.model_construct(telegram_token=SecretStr(telegram.token))
         grant = Grant("Olga", is_reader=False, expires_s=int(time.time()) + VALID_S)
         page = await browser.new_page()
-        await page.goto(f"{_ADDRESS}enter#{grant.to_token(settings.page_key)}")
+        await page.goto(f"{_ADDRESS}enter#{grant.to_token(settings.signing_key)}")
         await page.wait_for_url(_ADDRESS)
         figures = await _time_opening(page, "no rooms", "", runs)
         redis_url = installation.valkey.url

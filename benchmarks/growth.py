@@ -25,7 +25,7 @@ from bot.settings import load_settings
 from bot.web.miniapp.feed import RoomFeed
 from engine.game.messages import RoundOver
 from engine.game.model import Round
-from engine.game.request_id import Source
+from engine.game.request_id import RequestId
 from engine.game.rules import count_points
 from engine.ids import JOB, PLAYER, JobId, PlayerId
 from engine.service.core.context import Services
@@ -43,7 +43,7 @@ _FEW_GUESSES: Final = 100
 _MORE_GUESSES: Final = 2_000
 """Enough to fill every list. From here on nothing may grow."""
 _FEW_PLAYERS: Final = 4
-_WRITTEN_AT_ONCE: Final = 5_000
+_WRITE_BATCH_SIZE: Final = 5_000
 _RUNS: Final = 21
 
 
@@ -60,7 +60,7 @@ class _PlayedRound:
         await self.room.board()
 
     async def show_profile(self) -> None:
-        await read_profile(self.room.services, self.room.place, ANA)
+        await read_profile(self.room.services, self.room.location, ANA)
 
     async def open_page(self) -> None:
         feed = RoomFeed(self.room.services)
@@ -151,7 +151,7 @@ async def _create_players(services: Services, count: int) -> list[PlayerId]:
 async def _fill_round(room: Room, count: int, guessers: Sequence[PlayerId]) -> _PlayedRound:
     await room.post("/newgame normal 1440")
     records = islice(_draw_guesses(room.services, await room.round(), guessers), count)
-    while batch := list(islice(records, _WRITTEN_AT_ONCE)):
+    while batch := list(islice(records, _WRITE_BATCH_SIZE)):
         async with room.services.database.transaction() as sql:
             await add_guesses(sql, batch)
     return _PlayedRound(room, await room.round(), guessers[0])
@@ -175,7 +175,7 @@ def _draw_guesses(
             points=count_points(round_.secret, codes),
             seq=number,
             is_counted=True,
-            source=Source(f"{round_.id}:{number}"),
+            request_id=RequestId(f"{round_.id}:{number}"),
             is_repeated=codes in tried,
         )
         tried.add(codes)

@@ -22,7 +22,7 @@ from tests.support.fake_telegram import Chat, FakeTelegram, Message, User
 from tests.support.installation import Installation
 
 _PLAYERS: Final = 500
-_LONGEST_WAIT_S: Final = 60
+_MAX_WAIT_S: Final = 60
 
 
 @dataclass(slots=True)
@@ -109,5 +109,5 @@ class _Taps:
         await asyncio.sleep(delay_s)
         began_at = time.perf_counter()
         press = await self._chat.press(player, self._board, label)
-        await asyncio.wait_for(press.answer, _LONGEST_WAIT_S)
+        await asyncio.wait_for(press.answer, _MAX_WAIT_S)
         return (time.perf_counter() - began_at) * 1_000

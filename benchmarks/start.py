@@ -1,7 +1,7 @@
 """Starts of ``codemojex up`` with 50,000 open rooms, beside starts with 100.
 
-All rooms are on a plan, so each needs its levers after a restart of Valkey. One round is due before
-each start, and more become due one after the other until the levers are restored.
+All rooms are on a plan, so each needs its limits after a restart of Valkey. One round is due before
+each start, and more become due one after the other until the limits are restored.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from redis.asyncio import Redis
 
 from benchmarks.figure import Figure, compare
 from benchmarks.processes import DATABASES, open_installation
-from engine.game.model import Levers, Round
+from engine.game.model import Limits, Round
 from engine.game.rules import SIZES, draw
 from engine.game.themes import THEMES
 from engine.ids import ROUND, IdMinter, RoomId, RoundId
-from engine.service.workers.maintenance import LEVERS_SYNCED
+from engine.service.workers.maintenance import LIMITS_SYNCED
 from engine.store.database import Database
 from engine.store.plans import save_plan
 from engine.store.rounds import add_round, find_round, update_round
@@ -32,8 +32,8 @@ from tests.support.installation import Installation
 from tests.support.waiting import wait_until
 
 _FEW_ROOMS: Final = 100
-_FEWEST_ENDS: Final = 3
-_LONGEST_WAIT_MS: Final = 60_000
+_MIN_ENDS: Final = 3
+_MAX_WAIT_MS: Final = 60_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +67,7 @@ async def _play(installation: Installation, database: str, count: int) -> list[F
     return [
         *_compare(title, many, few),
         *_compare(f"{title}, new Valkey", restarted, few),
-        Figure(f"{title}, new Valkey: levers restored", restarted.restored_s, "s"),
+        Figure(f"{title}, new Valkey: limits restored", restarted.restored_s, "s"),
     ]
 
 
@@ -92,7 +92,7 @@ class _Rooms:
         owner = self._telegram.user("Owner")
         chat_refs = [self._telegram.supergroup("Room", owner).id for _ in range(count)]
         async with self.database.transaction() as sql:
-            await save_plan(sql, "gold", Levers(weight=3, ceiling=20, cap=10_000))
+            await save_plan(sql, "gold", Limits(weight=3, ceiling=20, cap=10_000))
             for room in await add_rooms_on_plan(sql, self._ids.mint, "gold", chat_refs):
                 round_ = _build_round(RoundId(self._ids.mint(ROUND)), room)
                 await add_round(sql, round_)
@@ -104,7 +104,7 @@ class _Rooms:
         await asyncio.to_thread(self._installation.start, "up")
         ready_at = time.perf_counter()
         ends_s = [await self._time_end(due)]
-        while len(ends_s) < _FEWEST_ENDS or not await self._has_levers():
+        while len(ends_s) < _MIN_ENDS or not await self._has_limits():
             due = await self._make_round_due()
             ends_s.append(await self._time_end(due))
         restored_s = time.perf_counter() - ready_at
@@ -124,13 +124,13 @@ class _Rooms:
             return round_ is not None and round_.over_ms is not None
 
         began_at = time.perf_counter()
-        await wait_until(is_over, "the round has ended", _LONGEST_WAIT_MS, poll_ms=20)
+        await wait_until(is_over, "the round has ended", _MAX_WAIT_MS, poll_ms=20)
         return time.perf_counter() - began_at
 
-    async def _has_levers(self) -> bool:
+    async def _has_limits(self) -> bool:
         async with Redis.from_url(self._installation.valkey.url) as redis:
             server = await redis.info("server")
-            return await redis.get(LEVERS_SYNCED) == str(server["run_id"]).encode()
+            return await redis.get(LIMITS_SYNCED) == str(server["run_id"]).encode()
 
 
 def _build_round(round_id: RoundId, room: RoomId) -> Round:

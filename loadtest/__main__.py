@@ -29,8 +29,8 @@ from sqlalchemy import func, select
 from bot.runtime.logs import configure_logs
 from bot.runtime.startup import open_services
 from bot.settings import load_settings
-from engine.game.model import Account, Place, Round
-from engine.game.request_id import Source
+from engine.game.model import Account, ChatLocation, Round
+from engine.game.request_id import RequestId
 from engine.service.core.context import Outcome, Services
 from engine.service.core.requests import Request
 from engine.service.play.intake import GuessIntake
@@ -53,7 +53,7 @@ INTERVAL_S: Final = 1.0
 AT_ONCE: Final = 500
 CEILING: Final = 8
 BURST: Final = 1_000
-LONGEST_WAIT_MS: Final = 1_000
+MAX_WAIT_MS: Final = 1_000
 POLLING: Final = {"CODEMOJEX_CALLS_PER_SECOND": "0"}
 WEBHOOK: Final = {
     **POLLING,
@@ -212,7 +212,9 @@ class Flood:
         async def guess(number: int) -> None:
             room = rooms[number % len(rooms)]
             account = Account(10**12 + number % PLAYERS, f"Player {number % PLAYERS}")
-            request = Request(Place(room.chat.id), account, Source(f"flood:{self._sent + number}"))
+            request = Request(
+                ChatLocation(room.chat.id), account, RequestId(f"flood:{self._sent + number}")
+            )
             async with places:
                 outcome = await self._intake.submit(request, room.wrong[number % len(room.wrong)])
             assert outcome is Outcome.ACCEPTED, f"a guess of the flood was {outcome}"
@@ -327,13 +329,13 @@ def main() -> int:
     _, flood, even = result.phases
     ratio = round(flood.p99_ms / even.p99_ms, 2)
     is_fair = ratio <= options.ratio and result.most_in_flight <= CEILING
-    is_quick = max(result.polling_ms, result.webhook_ms) <= LONGEST_WAIT_MS
+    is_quick = max(result.polling_ms, result.webhook_ms) <= MAX_WAIT_MS
     sys.stdout.write(
         f"p99 beside a flood of {options.size:,}: {ratio} of the same load spread evenly "
         f"[{options.ratio}]; most in flight of the flooded room {result.most_in_flight} "
         f"[{CEILING}]; none lost, none scored twice\n"
         f"longest wait of another chat behind {BURST:,} guesses: {result.polling_ms} ms by polling,"
-        f" {result.webhook_ms} ms by webhook [{LONGEST_WAIT_MS}]\n"
+        f" {result.webhook_ms} ms by webhook [{MAX_WAIT_MS}]\n"
     )
     if options.json:
         options.json.write_text(json.dumps({**asdict(result), "ratio": ratio}, indent=2))

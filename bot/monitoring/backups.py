@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from rich import filesize
 
-from bot.texts.render import Writer
+from bot.texts.render import Renderer
 from engine.lanes import RedisClient
 
 _LAST_BACKUP: Final = "{codemojex}:backup"
@@ -19,6 +19,6 @@ async def describe_last_backup(redis: RedisClient, now_ms: int) -> str:
     backup: Any = await redis.hgetall(_LAST_BACKUP)
     if not backup:
         return 'No backup yet. See "Back up and restore" in docs/operations.md.'
-    age = Writer().write_duration(now_ms - int(backup[b"made_ms"]))
+    age = Renderer().render_duration(now_ms - int(backup[b"made_ms"]))
     size = filesize.decimal(int(backup[b"size_bytes"]))
     return f"Last backup: {age} ago, {size}."

@@ -14,6 +14,6 @@ def link_start(username: str, parameter: str) -> str:
     return f"https://t.me/{username}?start={parameter}"
 
 
-def page_link(username: str, key: bytes, room: RoomId) -> str:
+def miniapp_link(username: str, key: bytes, room: RoomId) -> str:
     """Return a signed link that opens a room in the Mini App."""
     return f"https://t.me/{username}?startapp={room}-{sign(key, 'room', room)}"

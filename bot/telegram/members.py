@@ -32,9 +32,9 @@ async def ask_if_admin(bot: Bot, request: Request) -> bool | None:
     """Return whether the sender is an admin of the chat, or None if Telegram can't say."""
     if request.account is None:  # only admins can be anonymous
         return True
-    if request.place.is_private:
+    if request.location.is_private:
         return True
-    chat_ref = request.place.chat_ref
+    chat_ref = request.location.chat_ref
     try:
         # Unlike getChatMember, this works in groups that hide their members.
         admins = await bot.get_chat_administrators(chat_ref)

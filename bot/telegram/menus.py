@@ -7,7 +7,7 @@ from telegram import Bot, BotCommand, BotCommandScope
 from telegram.error import TelegramError
 
 from bot.commands import Menu, Query, list_commands
-from bot.texts.render import Writer
+from bot.texts.render import Renderer
 from bot.texts.translations import ENGLISH, TRANSLATIONS
 
 _COMMANDS_BY_SCOPE: Final = {
@@ -36,7 +36,7 @@ async def _publish_commands_in(bot: Bot, language: str) -> None:
         is_for_groups = scope != BotCommandScope.ALL_PRIVATE_CHATS
         menu = []
         for command in commands:
-            description = Writer(language).text(f"command_{command.name}")
+            description = Renderer(language).text(f"command_{command.name}")
             is_ephemeral = is_for_groups and isinstance(command, Query) and command.ephemeral
             newer_fields = {"is_ephemeral": is_ephemeral}
             menu.append(BotCommand(command.name, description, api_kwargs=newer_fields))

@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 from bot.errors import ProgramError
 from bot.terminal.screen import show
 from bot.terminal.session import ChatSession, account_of
-from bot.web.miniapp.app import serve_local_page
+from bot.web.miniapp.app import serve_local_miniapp
 from engine.service.core.context import Services
 
 _PORT: Final = 8642
@@ -33,10 +33,10 @@ async def _serve_page(services: Services, session: ChatSession, name: str) -> As
     account = account_of(name)
     async with AsyncExitStack() as stack:
         try:
-            page = serve_local_page(services, session.place, account, _PORT)
+            page = serve_local_miniapp(services, session.location, account, _PORT)
             address = await stack.enter_async_context(page)
         except ProgramError:  # another game has the port
-            page = serve_local_page(services, session.place, account, port=0)
+            page = serve_local_miniapp(services, session.location, account, port=0)
             address = await stack.enter_async_context(page)
         yield address
 

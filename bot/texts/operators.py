@@ -3,7 +3,7 @@
 from datetime import UTC, datetime
 
 from bot.texts.names import clean_name
-from bot.texts.render import Writer
+from bot.texts.render import Renderer
 from engine.store.history import Values
 
 
@@ -18,7 +18,7 @@ def format_age(age_ms: int) -> str:
     """Return a time like ``40 s`` or ``120 ms``."""
     if age_ms < 1_000:
         return f"{age_ms} ms"
-    return Writer().write_duration(age_ms)
+    return Renderer().render_duration(age_ms)
 
 
 def format_time(at_ms: int) -> str:

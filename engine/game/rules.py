@@ -18,14 +18,14 @@ STEP: Final = 20
 class Size:
     """``par`` is how many guesses a player needs who draws every conclusion.
 
-    ``most_guesses`` is None if a round takes any number of guesses.
+    ``max_guesses`` is None if a round takes any number of guesses.
     """
 
     name: str
     places: int
     emoji: int
     par: int
-    most_guesses: int | None = None
+    max_guesses: int | None = None
 
     @property
     def full_score(self) -> int:
@@ -38,7 +38,7 @@ SIZES: Final[Mapping[str, Size]] = {
     "classic": Size("classic", 6, 16, par=7),
 }
 """From the smallest to the largest."""
-DAILY: Final = Size("daily", 4, 10, par=5, most_guesses=8)
+DAILY: Final = Size("daily", 4, 10, par=5, max_guesses=8)
 """The size of the code of the day. Other rounds can't have it."""
 ALL_SIZES: Final[Mapping[str, Size]] = {**SIZES, DAILY.name: DAILY}
 

@@ -4,24 +4,24 @@ from dataclasses import asdict
 
 from sqlalchemy import delete, select
 
-from engine.game.model import Levers
+from engine.game.model import Limits
 from engine.ids import RoomId
 from engine.store.statements import Connection, Insert, insert_new, insert_rows
-from engine.store.tables import LEVERS, global_pause, plans, rooms
+from engine.store.tables import LIMITS, global_pause, plans, rooms
 
 
-async def get_plans(sql: Connection) -> dict[str, Levers]:
+async def get_plans(sql: Connection) -> dict[str, Limits]:
     found = await sql.execute(select(plans).order_by(plans.c.name))
-    return {row.name: Levers(row.weight, row.ceiling, row.cap, row.player_cap) for row in found}
+    return {row.name: Limits(row.weight, row.ceiling, row.cap, row.player_cap) for row in found}
 
 
-async def save_plan(sql: Connection, name: str, levers: Levers) -> None:
-    await insert_rows(sql, plans, [{"name": name, **asdict(levers)}], _replace_levers)
+async def save_plan(sql: Connection, name: str, limits: Limits) -> None:
+    await insert_rows(sql, plans, [{"name": name, **asdict(limits)}], _replace_limits)
 
 
-def _replace_levers(insertion: Insert) -> Insert:
-    levers = {name: insertion.excluded[name] for name in LEVERS}
-    return insertion.on_conflict_do_update(index_elements=["name"], set_=levers)
+def _replace_limits(insertion: Insert) -> Insert:
+    limits = {name: insertion.excluded[name] for name in LIMITS}
+    return insertion.on_conflict_do_update(index_elements=["name"], set_=limits)
 
 
 async def find_room_ids_on_plan(sql: Connection, name: str) -> list[RoomId]:

@@ -32,7 +32,7 @@ class DailyLinks:
     async def write(self, request: Request) -> str:
         """Write the link for a member of a group who pressed the key *Today's code*."""
         async with self._services.database.reading() as sql:
-            room = await find_room(sql, request.place)
+            room = await find_room(sql, request.location)
         word = TODAY
         if room is not None:
             day = day_of(self._services.clock.now_ms())
@@ -46,7 +46,7 @@ class DailyLinks:
         Returns None if ``text`` is no such link.
         """
         found = _START.fullmatch(text)
-        if found is None or not request.place.is_private:
+        if found is None or not request.location.is_private:
             return None
         day, digits, signature = found.groups()
         if not hmac.compare_digest(signature, self._sign(int(day), digits, request)):

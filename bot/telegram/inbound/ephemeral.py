@@ -15,10 +15,10 @@ from telegram.error import RetryAfter, TelegramError
 from telegram.ext.filters import MessageFilter
 
 from bot.telegram.api import retry_after_s
-from bot.telegram.rate_limiter import CallLimits
-from engine.game.model import Place
+from bot.telegram.rate_limiter import RateLimiter
+from engine.game.model import ChatLocation
 
-_LONGEST_WAIT_S: Final = 12
+_MAX_WAIT_S: Final = 12
 
 _log = structlog.get_logger(__name__)
 
@@ -33,37 +33,41 @@ class EphemeralFilter(MessageFilter):
 class EphemeralAnswers:
     """Sends answers to ephemeral commands, each as soon as its chat can take a message."""
 
-    def __init__(self, bot: Bot, limits: CallLimits) -> None:
+    def __init__(self, bot: Bot, rate_limiter: RateLimiter) -> None:
         self._bot = bot
-        self._limits = limits
+        self._rate_limiter = rate_limiter
         self._newest: dict[tuple[int, int], int] = {}
         """The newest command of each player in a chat whose answer isn't sent yet."""
 
-    async def send(self, place: Place, account_ref: int, command: Message, html: str) -> None:
+    async def send(
+        self, location: ChatLocation, account_ref: int, command: Message, html: str
+    ) -> None:
         """Answer a command, unless its player sends another one before the chat can take it."""
-        player = (place.chat_ref, account_ref)
+        player = (location.chat_ref, account_ref)
         command_id = command.api_kwargs["ephemeral_message_id"]
         self._newest[player] = command_id
-        latest_s = time.monotonic() + _LONGEST_WAIT_S
+        latest_s = time.monotonic() + _MAX_WAIT_S
         while self._newest.get(player) == command_id:
-            wait_ms = await self._try_to_send(place, account_ref, command_id, html)
+            wait_ms = await self._try_to_send(location, account_ref, command_id, html)
             if not wait_ms or time.monotonic() > latest_s:
                 break
             await asyncio.sleep(wait_ms / 1_000)
         if self._newest.get(player) == command_id:
             del self._newest[player]
 
-    async def _try_to_send(self, place: Place, account_ref: int, command_id: int, html: str) -> int:
+    async def _try_to_send(
+        self, location: ChatLocation, account_ref: int, command_id: int, html: str
+    ) -> int:
         """Send an answer. Returns 0, or after how many ms the chat can take it."""
-        wait_ms = await self._limits.reserve_call(place, goes_first=False)
+        wait_ms = await self._rate_limiter.reserve_call(location, goes_first=False)
         if wait_ms:
             return wait_ms
         try:
             await self._bot.send_message(
-                place.chat_ref,
+                location.chat_ref,
                 html,
                 parse_mode=ParseMode.HTML,
-                message_thread_id=place.thread or None,
+                message_thread_id=location.thread or None,
                 api_kwargs={
                     "ephemeral_message_parameters": {"receiver_user_id": account_ref},
                     "reply_parameters": {"ephemeral_message_id": command_id},
@@ -71,9 +75,9 @@ class EphemeralAnswers:
             )
         except RetryAfter as error:
             wait_ms = int(retry_after_s(error) * 1_000)
-            await self._limits.pause_chat(place, wait_ms)
+            await self._rate_limiter.pause_chat(location, wait_ms)
         except TelegramError as error:
-            _log.warning("ephemeral_answer_failed", chat=place.chat_ref, error=error.message)
+            _log.warning("ephemeral_answer_failed", chat=location.chat_ref, error=error.message)
         finally:
-            await self._limits.end_call(place)
+            await self._rate_limiter.end_call(location)
         return wait_ms

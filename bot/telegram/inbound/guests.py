@@ -16,21 +16,23 @@ from telegram.constants import ChatType, ParseMode
 from telegram.error import TelegramError
 
 from bot.telegram.links import TODAY, link_start
-from bot.texts.render import Writer
+from bot.texts.render import Renderer
 
 _log = structlog.get_logger(__name__)
 
 
-async def answer_guest(bot: Bot, writer: Writer, message: Message) -> None:
+async def answer_guest(bot: Bot, renderer: Renderer, message: Message) -> None:
     """Post a message with keys that open the code of the day and add the bot to the group."""
-    buttons = [InlineKeyboardButton(writer.text("key_today"), url=link_start(bot.username, TODAY))]
+    buttons = [
+        InlineKeyboardButton(renderer.text("button_today"), url=link_start(bot.username, TODAY))
+    ]
     if message.chat.type != ChatType.PRIVATE:
         add_link = f"https://t.me/{bot.username}?startgroup=hello"
-        buttons.append(InlineKeyboardButton(writer.text("key_add"), url=add_link))
+        buttons.append(InlineKeyboardButton(renderer.text("button_add"), url=add_link))
     article = InlineQueryResultArticle(
         id="welcome",
-        title=writer.text("welcome"),
-        input_message_content=InputTextMessageContent(writer.text("guest"), ParseMode.HTML),
+        title=renderer.text("welcome"),
+        input_message_content=InputTextMessageContent(renderer.text("guest"), ParseMode.HTML),
         reply_markup=InlineKeyboardMarkup.from_column(buttons),
     )
     try:

@@ -12,7 +12,7 @@ from telegram import Bot
 from telegram.error import BadRequest, ChatMigrated, Forbidden, TelegramError
 
 from bot.telegram.boards import forget_message
-from engine.game.model import Place
+from engine.game.model import ChatLocation
 from engine.lanes import RedisClient
 from engine.service.core.context import Services
 from engine.service.core.tasks import repeat
@@ -25,9 +25,11 @@ _PAGE: Final = 20
 _log = structlog.get_logger(__name__)
 
 
-async def note_notice(redis: RedisClient, place: Place, message_id: int, now_ms: int) -> None:
+async def note_notice(
+    redis: RedisClient, location: ChatLocation, message_id: int, now_ms: int
+) -> None:
     """Remember to delete a message in a minute."""
-    notice = f"{place.chat_ref}:{place.thread}:{message_id}"
+    notice = f"{location.chat_ref}:{location.thread}:{message_id}"
     await redis.zadd(NOTICES, {notice: now_ms + _SHOWN_MS})
 
 
@@ -50,15 +52,15 @@ class NoticeRemover:
             is_mine = await redis.zrem(NOTICES, notice)  # another worker may have taken it
             if is_mine:
                 chat_ref, thread, message_id = map(int, notice.split(b":"))
-                await self._delete(Place(chat_ref, thread), message_id)
+                await self._delete(ChatLocation(chat_ref, thread), message_id)
 
-    async def _delete(self, place: Place, message_id: int) -> None:
+    async def _delete(self, location: ChatLocation, message_id: int) -> None:
         redis = self._services.redis
         try:
-            await self._bot.delete_message(place.chat_ref, message_id)
+            await self._bot.delete_message(location.chat_ref, message_id)
         except (BadRequest, ChatMigrated, Forbidden) as error:  # also after 48 hours
-            _log.info("notice_not_deleted", chat_ref=place.chat_ref, error=error.message)
+            _log.info("notice_not_deleted", chat_ref=location.chat_ref, error=error.message)
         except TelegramError:  # try again in a minute
-            await note_notice(redis, place, message_id, self._services.clock.now_ms())
+            await note_notice(redis, location, message_id, self._services.clock.now_ms())
             return
-        await forget_message(redis, place, message_id)
+        await forget_message(redis, location, message_id)

@@ -10,12 +10,12 @@ from bot.web.console.queries import ActionForm, ActionQuery
 from engine.ids import RoomId
 from engine.service.core.context import Services
 from engine.service.core.directory import read_rooms
-from engine.service.core.limits import parse_lever
+from engine.service.core.limits import parse_limit
 from engine.service.operators import actions
 from engine.service.operators.overview import list_matching_rooms
 from engine.service.operators.status import count_waiting, get_room, read_dead_by_room
 from engine.store.history import Operator, Values, Verb
-from engine.store.tables import LEVERS
+from engine.store.tables import LIMITS
 
 MAX_ROOMS: Final = 1_000
 """Each room takes a transaction, and proxies wait a minute for an answer."""
@@ -75,7 +75,7 @@ async def run_action(services: Services, operator: Operator, form: ActionForm) -
         case Verb.SET:
             changes = _read_changes(form)
             for room in await _find_remaining_rooms(services, form):
-                await actions.set_room_levers(services, operator, room, changes)
+                await actions.set_room_limits(services, operator, room, changes)
         case Verb.DRAIN:
             for room in await _find_remaining_rooms(services, form):
                 await actions.drain(services, operator, room, form.player)
@@ -95,10 +95,10 @@ async def _find_remaining_rooms(services: Services, form: ActionForm) -> list[Ro
 
 def _read_changes(form: ActionForm) -> Values:
     changes: dict[str, int | str | None] = {}
-    for lever in LEVERS:
-        text = getattr(form, lever)
+    for limit in LIMITS:
+        text = getattr(form, limit)
         if text:
-            changes[lever] = parse_lever(text)
+            changes[limit] = parse_limit(text)
     if form.plan:
         changes["plan"] = None if form.plan == "none" else form.plan
     if not changes:

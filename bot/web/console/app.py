@@ -25,7 +25,7 @@ from bot.web.console.views import Context, Views
 from engine.retries import is_set_within
 from engine.service.core.context import Services
 from engine.service.core.errors import describe_error, is_outage
-from engine.service.core.limits import BadLeverError
+from engine.service.core.limits import BadLimitError
 from engine.service.core.requests import UnknownRoomError
 from engine.service.operators.actions import UnknownPlanError
 from engine.store.history import Operator, Verb
@@ -33,7 +33,7 @@ from engine.store.history import Operator, Verb
 View = Callable[[QueryParams], Awaitable[Context]]
 
 _REFRESH_S: Final = 1
-_LONGEST_PAUSE_S: Final = 5
+_MAX_PAUSE_S: Final = 5
 _POLICY: Final = (
     "default-src 'none'; script-src 'self'; style-src '{style_hash}'; img-src data:; "
     "connect-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
@@ -54,13 +54,13 @@ class Console:
 
     def __init__(self, services: Services, settings: Settings, stop: asyncio.Event) -> None:
         self._services = services
-        self._key = settings.page_key
+        self._key = settings.signing_key
         self._is_https = (settings.public_url or "").startswith("https:")
         self._stop = stop
         self._templates = load_templates()
         policy = _POLICY.format(style_hash=hash_style(self._templates))
         self._headers = {**_HEADERS, "content-security-policy": policy}
-        views = Views(services, settings.default_levers)
+        views = Views(services, settings.default_limits)
         self._views = views
         routes = [
             Route("/enter", self._show_entrance),
@@ -126,7 +126,7 @@ class Console:
             spent_s = time.monotonic() - begun_s
             yield f"data:{json.dumps(html)}\n\n"
             # Refresh a slow page less often: operators watch it when the servers are busy.
-            pause_s = min(max(_REFRESH_S, 10 * spent_s), _LONGEST_PAUSE_S)
+            pause_s = min(max(_REFRESH_S, 10 * spent_s), _MAX_PAUSE_S)
 
     async def _show_confirmation(self, request: Request) -> Response:
         grant = read_grant(self._key, request)
@@ -161,7 +161,7 @@ def _explain(error: Exception) -> HTTPException:
         return error
     if isinstance(error, (UnknownRoomError, UnknownPlanError)):
         return HTTPException(404, str(error))
-    if isinstance(error, BadLeverError):
+    if isinstance(error, BadLimitError):
         return HTTPException(400, str(error))
     if is_outage(error):
         _log.warning("console_unavailable", error=describe_error(error))

@@ -49,7 +49,7 @@ class ActionQuery(RoomsQuery):
 class ActionForm(BaseModel):
     """A confirmed action. It lists its rooms, since the filter may match other rooms by now.
 
-    An empty lever or plan stays as it is.
+    An empty limit or plan stays as it is.
     """
 
     verb: Verb

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import structlog
 
-from engine.game.request_id import Source
+from engine.game.request_id import RequestId
 from engine.ids import PlayerId, RoomId, RoundId
 from engine.lanes.server import reset_pools
 from engine.retries import is_set_within
@@ -25,14 +25,14 @@ from engine.service.play.miniapp_views import RoomView, add_own_guesses, read_ro
 from engine.store.guesses import ListedGuess
 
 _PAUSE_S: Final = 0.25
-_LONGEST_PAUSE_S: Final = 2.0
+_MAX_PAUSE_S: Final = 2.0
 _RETRY_S: Final = 3.0
 _KEEP_ALIVE_S: Final = 15
 _STREAM_S: Final = 3600
 """A stream ends after this time. The page then opens the next."""
 _SILENCE_S: Final = 6
 """A subscription that stays silent for this time is dead. From half of it on, pings ask."""
-_WOKEN_AT_ONCE: Final = 25
+_WAKE_BATCH_SIZE: Final = 25
 
 _log = structlog.get_logger(__name__)
 
@@ -74,7 +74,7 @@ class _WatchedRoom:
     async def wake_readers(self) -> None:
         for number, reader in enumerate(list(self.readers), start=1):
             reader.has_news.set()
-            if number % _WOKEN_AT_ONCE == 0:
+            if number % _WAKE_BATCH_SIZE == 0:
                 await asyncio.sleep(0)  # let other requests through between a thousand readers
 
     def lacks_guesses_for(self, reader: _Reader) -> bool:
@@ -124,7 +124,7 @@ class RoomFeed:
     def __init__(self, services: Services) -> None:
         self._services = services
         self._rooms: dict[RoomId, _WatchedRoom] = {}
-        self._awaited: dict[Source, asyncio.Future[list[Any]]] = {}
+        self._awaited: dict[RequestId, asyncio.Future[list[Any]]] = {}
         self._is_closed = False
 
     async def run(self, stop: asyncio.Event) -> None:
@@ -165,19 +165,19 @@ class RoomFeed:
 
     def _handle_change(self, data: bytes) -> None:
         rooms, scored = json.loads(data)
-        for source in self._awaited.keys() & scored.keys():
-            self._awaited.pop(source).set_result(scored[source])
+        for request_id in self._awaited.keys() & scored.keys():
+            self._awaited.pop(request_id).set_result(scored[request_id])
         for room_id in self._rooms.keys() & set(rooms):
             self._rooms[room_id].changed.set()
 
     @contextmanager
-    def expect_score(self, source: Source) -> Iterator[asyncio.Future[list[Any]]]:
-        """Give a future of the guess from ``source``, as the page lists it once it is scored."""
-        score = self._awaited.setdefault(source, asyncio.Future())
+    def expect_score(self, request_id: RequestId) -> Iterator[asyncio.Future[list[Any]]]:
+        """Yield a future that resolves to the request's scored guess."""
+        score = self._awaited.setdefault(request_id, asyncio.Future())
         try:
             yield score
         finally:
-            self._awaited.pop(source, None)
+            self._awaited.pop(request_id, None)
 
     async def watch(self, room_id: RoomId, player: PlayerId) -> AsyncGenerator[bytes, None]:
         """Yield events for a page: the room's state after a change, a comment after a silence."""
@@ -234,4 +234,4 @@ class RoomFeed:
             read_s = time.monotonic() - began_at
             room.update(view)
             await room.wake_readers()
-            await asyncio.sleep(min(max(_PAUSE_S, 4 * read_s), _LONGEST_PAUSE_S))
+            await asyncio.sleep(min(max(_PAUSE_S, 4 * read_s), _MAX_PAUSE_S))

@@ -6,7 +6,7 @@ from typing import Final
 
 import structlog
 
-from engine.game.request_id import Source
+from engine.game.request_id import RequestId
 from engine.ids import RoomId
 from engine.lanes import REDIS_ERRORS
 from engine.service.core.context import Services
@@ -22,7 +22,7 @@ _log = structlog.get_logger(__name__)
 async def publish_changed_rooms(
     services: Services,
     room_ids: Collection[RoomId],
-    scored: Mapping[Source, ListedGuess] | None = None,
+    scored: Mapping[RequestId, ListedGuess] | None = None,
 ) -> None:
     """Name the rooms that changed, and send the scored guesses for which a page may wait."""
     try:

@@ -7,7 +7,7 @@ from engine.game.messages import Contribution, RoundOver
 from engine.game.narrowing import PlayedGuess, measure_halvings
 from engine.game.rules import find_size
 from engine.service.core.context import Services
-from engine.service.play.miniapp_views import LISTED_ON_PAGE
+from engine.service.play.miniapp_views import MAX_LISTED_GUESSES
 from engine.store.guesses import list_oldest_guesses
 from engine.store.outbox import OutgoingMessage, save_content
 
@@ -22,7 +22,7 @@ async def add_contributions(services: Services, message: OutgoingMessage) -> Out
     if not isinstance(over, RoundOver) or over.contributions:
         return message
     async with services.database.reading() as sql:
-        listed = await list_oldest_guesses(sql, over.round, LISTED_ON_PAGE)
+        listed = await list_oldest_guesses(sql, over.round, MAX_LISTED_GUESSES)
     names = {guess.player: guess.name for guess in listed}
     guesses = [PlayedGuess(guess.player, guess.codes, guess.points) for guess in listed]
     size = find_size(len(over.secret))

@@ -19,7 +19,7 @@ from engine.store.statements import Connection
 
 _STUCK_GUESSES: Final = 10
 _STUCK_PLAYERS: Final = 2
-_MOST_HINTS: Final = 2
+_MAX_HINTS: Final = 2
 _PAUSE_MS: Final = 120_000
 
 _log = structlog.get_logger(__name__)
@@ -56,7 +56,7 @@ async def give_hints(
 
 
 def _may_get_hint(round_: Round, now_ms: int) -> bool:
-    if len(round_.hints) >= _MOST_HINTS or round_.is_time_up(now_ms):
+    if len(round_.hints) >= _MAX_HINTS or round_.is_time_up(now_ms):
         return False
     return now_ms - round_.hinted_ms >= _PAUSE_MS
 

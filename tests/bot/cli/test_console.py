@@ -50,7 +50,7 @@ async def test_a_link_has_the_public_address_and_lasts_a_day(
     arguments = ("console", "--read-only", "--name", "Zoë")
     done = await program.run(program_server, tmp_path, environment, *arguments)
     token = done.out.strip().removeprefix("https://a.org/game/console/enter#")
-    grant = Grant.from_token(SETTINGS.page_key, token)
+    grant = Grant.from_token(SETTINGS.signing_key, token)
     assert (grant.name, grant.is_reader) == ("Zoë", True)
     assert grant.expires_s - time.time() == pytest.approx(86_400, abs=60)
 

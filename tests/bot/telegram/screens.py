@@ -14,7 +14,7 @@ from pydantic import SecretStr
 
 from bot.cli.serve import serve_telegram
 from bot.settings import Settings
-from bot.texts.render import Writer
+from bot.texts.render import Renderer
 from engine.game.themes import THEMES
 from tests.bot.telegram.guessing import read_round, start_round, tap
 from tests.support.browser import SCREENS, fill_screens, open_browser
@@ -161,26 +161,26 @@ async def photograph_language(
     browser: Browser, bot: Settings, telegram: FakeTelegram, language: str
 ) -> None:
     """Play a round in a group that speaks a language, and take pictures of its messages."""
-    writer = Writer(language)
+    renderer = Renderer(language)
     lina = telegram.user("Lina", language_code=language)
     group = telegram.supergroup("Codemojex", lina, telegram.user("Omar"))
     await group.set_status(telegram.bot, "member")
     await group.send(lina, "/newgame normal fruits")
-    board = await group.wait_for(writer.text("board_empty"))
+    board = await group.wait_for(renderer.text("board_empty"))
     await take(browser, f"chat-{language}-opening", group, lina)
     round_ = await read_round(bot, group)
     secret = round_.theme.emoji_of(round_.secret)
     toast = ""
     for guess in (reversed(secret), (*secret[1:], secret[0])):
-        for label in (*guess, writer.text("key_guess")):
+        for label in (*guess, renderer.text("button_guess")):
             press = await group.press(lina, board, label)
             toast = await press.answer
-    await group.wait_for(writer.text("guesses", 2))
+    await group.wait_for(renderer.text("guesses", 2))
     await take(browser, f"chat-{language}-board", group, lina, toast=toast, last=1)
     await group.send(lina, "".join(secret))
-    await group.wait_for(writer.text("secret_was", code=""))
+    await group.wait_for(renderer.text("secret_was", code=""))
     await group.send(lina, "/help")
-    await group.wait_for(writer.text("command_help"))
+    await group.wait_for(renderer.text("command_help"))
     await take(browser, f"chat-{language}", group, lina, last=3)
 
 

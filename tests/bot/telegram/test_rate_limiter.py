@@ -8,15 +8,15 @@ from contextlib import suppress
 
 from redis.asyncio import Redis
 
-from bot.telegram.rate_limiter import CallLimits
-from engine.game.model import Place
+from bot.telegram.rate_limiter import RateLimiter
+from engine.game.model import ChatLocation
 
 
-def group(number: int) -> Place:
-    return Place(-1_002_000_000_000 - number)
+def group(number: int) -> ChatLocation:
+    return ChatLocation(-1_002_000_000_000 - number)
 
 
-async def count_calls(limits: CallLimits, first: int, *, goes_first: bool) -> int:
+async def count_calls(limits: RateLimiter, first: int, *, goes_first: bool) -> int:
     """Ask for a call to each of 40 groups, and count those that may be made within a second."""
     count = 0
     with suppress(TimeoutError):
@@ -30,14 +30,14 @@ async def count_calls(limits: CallLimits, first: int, *, goes_first: bool) -> in
 async def test_a_group_gets_eight_calls_at_once_and_then_one_every_five_seconds(
     redis: Redis,
 ) -> None:
-    limits = CallLimits(redis, 10_000)
+    limits = RateLimiter(redis, 10_000)
     waits_ms = [await limits.reserve_call(group(1), goes_first=True) for _ in range(10)]
     assert waits_ms[:8] == [0] * 8
     assert all(0 < wait_ms <= 5_000 for wait_ms in waits_ms[8:])
 
 
 async def test_a_reveal_and_the_next_board_need_not_wait_when_answers_must(redis: Redis) -> None:
-    limits = CallLimits(redis, 10_000)
+    limits = RateLimiter(redis, 10_000)
     for _ in range(6):
         assert await limits.reserve_call(group(1), goes_first=True) == 0
     assert 500 < await limits.reserve_call(group(1), goes_first=False) <= 5_000
@@ -46,29 +46,29 @@ async def test_a_reveal_and_the_next_board_need_not_wait_when_answers_must(redis
 
 
 async def test_answers_share_calls_only_while_many_people_guess(redis: Redis) -> None:
-    limits = CallLimits(redis, 10_000)
+    limits = RateLimiter(redis, 10_000)
     waits_ms = [await limits.reserve_call(group(1), goes_first=False) for _ in range(4)]
     assert waits_ms[:3] == [0] * 3
     assert 0 < waits_ms[3] <= 500
 
 
 async def test_a_private_chat_gets_a_call_a_second(redis: Redis) -> None:
-    limits = CallLimits(redis, 10_000)
-    private = Place(1, is_private=True)
+    limits = RateLimiter(redis, 10_000)
+    private = ChatLocation(1, is_private=True)
     assert await limits.reserve_call(private, goes_first=False) == 0
     assert 0 < await limits.reserve_call(private, goes_first=True) <= 1_000
 
 
 async def test_a_call_that_was_refused_for_its_content_is_free(redis: Redis) -> None:
-    limits = CallLimits(redis, 10_000)
-    private = Place(1, is_private=True)
+    limits = RateLimiter(redis, 10_000)
+    private = ChatLocation(1, is_private=True)
     for _ in range(3):
         assert await limits.reserve_call(private, goes_first=False) == 0
         await limits.return_call(private)
 
 
 async def test_reveals_go_before_answers_when_many_chats_wait(redis: Redis) -> None:
-    limits = CallLimits(redis, 28)
+    limits = RateLimiter(redis, 28)
     for number in range(24):
         await limits.reserve_call(group(number), goes_first=False)
     answer = asyncio.create_task(limits.reserve_call(group(100), goes_first=False))
@@ -79,7 +79,7 @@ async def test_reveals_go_before_answers_when_many_chats_wait(redis: Redis) -> N
 
 
 async def test_answers_go_before_morning_messages(redis: Redis) -> None:
-    limits = CallLimits(redis, 28)
+    limits = RateLimiter(redis, 28)
     for number in range(21):
         await limits.reserve_call(group(number), goes_first=False, can_wait=True)
     late_news = limits.reserve_call(group(50), goes_first=False, can_wait=True)
@@ -93,7 +93,7 @@ async def test_answers_go_before_morning_messages(redis: Redis) -> None:
 async def test_no_second_at_telegram_has_too_many_calls_however_long_some_are_on_their_way(
     redis: Redis,
 ) -> None:
-    processes = [CallLimits(redis, 28), CallLimits(redis, 28)]
+    processes = [RateLimiter(redis, 28), RateLimiter(redis, 28)]
     received_at = []
 
     async def call(number: int) -> None:
@@ -109,7 +109,7 @@ async def test_no_second_at_telegram_has_too_many_calls_however_long_some_are_on
 
 
 async def test_no_chat_waits_for_a_clock_that_was_set_back(redis: Redis) -> None:
-    limits = CallLimits(redis, 28)
+    limits = RateLimiter(redis, 28)
     an_hour_later_ms = int(time.time() + 3_600) * 1_000
     await redis.set(f"{{codemojex}}:limits:bucket:{group(1).chat_ref}", an_hour_later_ms, ex=3_600)
     calls = {str(number): an_hour_later_ms for number in range(28)}
@@ -122,7 +122,7 @@ async def test_no_chat_waits_for_a_clock_that_was_set_back(redis: Redis) -> None
 async def test_three_refused_chats_halve_the_rate_of_all_and_each_minute_adds_a_call(
     redis: Redis,
 ) -> None:
-    limits = CallLimits(redis, 28)
+    limits = RateLimiter(redis, 28)
     for number in (1, 1, 2):
         await limits.pause_chat(group(number), 3_000)
     assert await count_calls(limits, 100, goes_first=True) == 28

@@ -15,12 +15,12 @@ from tests.support.fake_telegram.webhook import Webhook
 if TYPE_CHECKING:
     from tests.support.fake_telegram.telegram import FakeTelegram
 
-_LONGEST_TEXT: Final = 4_096
-_LONGEST_ANSWER: Final = 200
-_MOST_BUTTONS: Final = 100
-_LONGEST_DATA: Final = 64
-_MOST_UPDATES: Final = 100
-_LONGEST_POLL_MS: Final = 50_000
+_MAX_TEXT: Final = 4_096
+_MAX_ANSWER: Final = 200
+_MAX_BUTTONS: Final = 100
+_MAX_DATA: Final = 64
+_MAX_UPDATES: Final = 100
+_MAX_POLL_MS: Final = 50_000
 _COMMAND: Final = re.compile(r"[a-z0-9_]{1,32}")
 _AS_JSON: Final = frozenset(
     {
@@ -121,8 +121,8 @@ class Methods:
             raise ApiError(409, "Conflict: can't use getUpdates method while webhook is active")
         if "allowed_updates" in parameters:
             updates.allow(parameters["allowed_updates"])
-        limit = min(int(parameters.get("limit", _MOST_UPDATES)), _MOST_UPDATES)
-        timeout_ms = min(int(parameters.get("timeout", 0)) * 1_000, _LONGEST_POLL_MS)
+        limit = min(int(parameters.get("limit", _MAX_UPDATES)), _MAX_UPDATES)
+        timeout_ms = min(int(parameters.get("timeout", 0)) * 1_000, _MAX_POLL_MS)
         return await updates.poll(int(parameters.get("offset", 0)), limit, timeout_ms)
 
     async def _set_webhook(self, parameters: Json) -> bool:
@@ -298,7 +298,7 @@ class Methods:
         url = parameters.get("url", "")
         if url and not re.fullmatch(rf"https://t\.me/{self._telegram.bot.username}{_START}", url):
             raise self._problem(f"a press that opens {url}", "URL_INVALID")
-        if utf16_length(text) > _LONGEST_ANSWER:
+        if utf16_length(text) > _MAX_ANSWER:
             raise self._problem(
                 f"an answer to a press with {utf16_length(text)} characters", "MESSAGE_TOO_LONG"
             )
@@ -379,18 +379,18 @@ class Methods:
                 ) from None
         if not text.strip():
             raise bad_request("message text is empty")
-        if utf16_length(text) > _LONGEST_TEXT:
+        if utf16_length(text) > _MAX_TEXT:
             raise self._problem(f"a text of {utf16_length(text)} characters", "message is too long")
         return text, entities
 
     def _read_keyboard(self, parameters: Json, chat: Chat) -> list[list[Json]]:
         keyboard: list[list[Json]] = parameters.get("reply_markup", {}).get("inline_keyboard", [])
         buttons = [button for row in keyboard for button in row]
-        if len(buttons) > _MOST_BUTTONS:
+        if len(buttons) > _MAX_BUTTONS:
             raise self._problem(f"a keyboard of {len(buttons)} buttons", "reply markup is too long")
         for button in buttons:
             size = len(button.get("callback_data", "").encode())
-            if not button["text"].strip() or size > _LONGEST_DATA or len(button) < 2:
+            if not button["text"].strip() or size > _MAX_DATA or len(button) < 2:
                 raise self._problem(f"a button of {size} bytes: {button}", "BUTTON_DATA_INVALID")
             if utf16_length(button.get("copy_text", {}).get("text", "-")) not in range(1, 257):
                 raise self._problem(f"a text to copy: {button}", "BUTTON_COPY_TEXT_INVALID")

@@ -18,7 +18,7 @@ from tests.support.fake_telegram.text import Json
 
 _FIRST_PAUSE_S: Final = 0.02
 """Telegram's pauses are longer, but tests have no time."""
-_LONGEST_PAUSE_S: Final = 1.0
+_MAX_PAUSE_S: Final = 1.0
 
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -137,7 +137,7 @@ class Webhook:
             if error:
                 self.last_error = error
                 await asyncio.sleep(pause_s)
-                pause_s = min(2 * pause_s, _LONGEST_PAUSE_S) or _FIRST_PAUSE_S
+                pause_s = min(2 * pause_s, _MAX_PAUSE_S) or _FIRST_PAUSE_S
             else:
                 self._acknowledge(updates.popleft())
                 pause_s = 0.0

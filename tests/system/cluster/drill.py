@@ -92,8 +92,8 @@ class Drill:
         for player in self._players:
             sent.update(player.answered)
         async with open_database(self._settings) as database, database.reading() as sql:
-            sources = await sql.execute(select(guesses.c.source))
-            assert Counter(sources.scalars()) == sent
+            request_ids = await sql.execute(select(guesses.c.source))
+            assert Counter(request_ids.scalars()) == sent
 
 
 class _Player:

@@ -26,7 +26,7 @@ SETTINGS: Final = Settings.model_construct(telegram_token=SecretStr("1:test"))
 
 
 def make_token(*, is_reader: bool = False, valid_s: int = 600) -> str:
-    return Grant("Olga", is_reader, int(time.time()) + valid_s).to_token(SETTINGS.page_key)
+    return Grant("Olga", is_reader, int(time.time()) + valid_s).to_token(SETTINGS.signing_key)
 
 
 @asynccontextmanager
@@ -53,7 +53,7 @@ async def open_room(
 ) -> tuple[Room, RoomId]:
     """Open a round, and send Ana's guesses."""
     room = Room(services, chat_ref)
-    room.place = replace(room.place, title=title)
+    room.location = replace(room.location, title=title)
     await room.post("/newgame")
     for number in range(guesses):
         await room.post(await room.wrong(number))

@@ -36,7 +36,7 @@ async def keep_guessing(room: Room, account: Account, burst: int, stop: asyncio.
 async def start_chats(services: Services, tasks: asyncio.TaskGroup, stop: asyncio.Event) -> None:
     flooded, flooded_id = await open_room(services, -1, "Emoji Masters")
     await actions.set_plan(services, OLGA, "event", {"cap": 50_000, "player_cap": 20_000})
-    await actions.set_room_levers(services, OLGA, flooded_id, {"plan": "event", "ceiling": 2})
+    await actions.set_room_limits(services, OLGA, flooded_id, {"plan": "event", "ceiling": 2})
     for account, burst in zip(FLOODERS, (400, 250, 150, 100), strict=True):
         tasks.create_task(keep_guessing(flooded, account, burst, stop))
     office, _ = await open_room(services, -2, "Office #random", guesses=14)

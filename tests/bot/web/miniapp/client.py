@@ -11,10 +11,10 @@ from uuid import uuid4
 import httpx
 
 from engine.game.days import day_of
-from engine.game.messages import Answer
+from engine.game.messages import GuessResult
 from engine.game.model import Room as Model
 from engine.game.model import Round
-from engine.game.request_id import Press, Source
+from engine.game.request_id import Press, RequestId
 from engine.game.rules import DAILY, count_points, draw
 from engine.game.themes import THEMES
 from engine.ids import JobId
@@ -36,11 +36,11 @@ class SilentMessenger:
         """All is sent."""
         return Sent(messages)
 
-    def answer_press(self, _press: Press, _answer: Answer, _language: str | None) -> None:
+    def answer_press(self, _press: Press, _answer: GuessResult, _language: str | None) -> None:
         """There are no buttons."""
 
 
-class PageClient:
+class MiniAppClient:
     """One player's page.
 
     Args:
@@ -100,7 +100,7 @@ async def add_many_guesses(room: Room) -> None:
                 points,
                 n,
                 is_counted=True,
-                source=Source(f"x{n}"),
+                request_id=RequestId(f"x{n}"),
             )
             for n in range(600)
         ]

@@ -26,10 +26,10 @@ from benchmarks.processes import read_cpu_s
 from bot.runtime.logs import configure_logs
 from bot.runtime.startup import database_url, open_services, redis_server, run_until_signal
 from bot.settings import load_settings
-from bot.web.miniapp.app import serve_local_page
+from bot.web.miniapp.app import serve_local_miniapp
 from engine.game.model import Account
 from engine.service.workers.pool import WorkerPool
-from tests.bot.web.miniapp.client import PageClient, SilentMessenger
+from tests.bot.web.miniapp.client import MiniAppClient, SilentMessenger
 from tests.support.browser import PHONE, Player, open_browser
 from tests.support.room import ANA, Room
 from tests.support.waiting import wait_until
@@ -47,7 +47,7 @@ async def serve(directory: str, redis_url: str, stop: asyncio.Event) -> None:
     url = database_url(load_settings(Path(directory)))
     async with (
         open_services(load_settings(), redis_url, url) as services,
-        serve_local_page(services, Room(services).place, ANA, 0) as address,
+        serve_local_miniapp(services, Room(services).location, ANA, 0) as address,
     ):
         typer.echo(address)
         await stop.wait()
@@ -65,7 +65,7 @@ async def measure(directory: str, redis_url: str, stop: asyncio.Event) -> None:
             assert page.stdout is not None
             address = (await asyncio.to_thread(page.stdout.readline)).strip()
             async with httpx.AsyncClient(base_url=address, timeout=30) as http:
-                client = PageClient(http)
+                client = MiniAppClient(http)
                 await client.open()
                 await measure_guesses(client, room)
                 await measure_drawing(address, room, "easy", LONG_ROUND)
@@ -78,7 +78,7 @@ async def measure(directory: str, redis_url: str, stop: asyncio.Event) -> None:
         await working
 
 
-async def measure_guesses(client: PageClient, room: Room) -> None:
+async def measure_guesses(client: MiniAppClient, room: Room) -> None:
     """Send guesses one after the other, and at the end the right one."""
     round_ = await room.round()
     times_ms = []

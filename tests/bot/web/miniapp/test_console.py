@@ -52,7 +52,7 @@ async def test_an_operator_watches_a_flood_pauses_the_room_and_sees_it_stop(
 ) -> None:
     room, room_id = await open_room(services, -1, "Emoji Masters")
     await open_room(services, -2, "Friday Friends")
-    await actions.set_room_levers(services, OLGA, room_id, {"player_cap": 5_000})
+    await actions.set_room_limits(services, OLGA, room_id, {"player_cap": 5_000})
     page = await open_link(browser, console)
     top_row = page.locator("tbody tr").first
     await expect(top_row).to_contain_text("Friday Friends")

@@ -9,7 +9,7 @@ import pytest
 from axe_playwright_python.async_playwright import Axe  # type: ignore[import-untyped]
 from playwright.async_api import Browser, Page, Route, expect
 
-from bot.web.miniapp.app import serve_local_page
+from bot.web.miniapp.app import serve_local_miniapp
 from tests.bot.web.miniapp.client import secret_keys
 from tests.support.browser import PHONE, Player
 from tests.support.room import ANA, BEN, Room
@@ -172,7 +172,7 @@ async def test_axe_finds_nothing_in_light_and_dark_before_and_after_the_end(
     room: Room, address: str, browser: Browser
 ) -> None:
     empty_room = Room(room.services, -1002)
-    async with serve_local_page(room.services, empty_room.place, ANA, 0) as empty_address:
+    async with serve_local_miniapp(room.services, empty_room.location, ANA, 0) as empty_address:
         ana = await Player.open(browser, empty_address)
         await check_with_axe(ana.page)
     await room.post(await room.wrong(), BEN)

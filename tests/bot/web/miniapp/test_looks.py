@@ -9,7 +9,7 @@ from typing import Any, Final
 import pytest
 from playwright.async_api import Browser, Locator, expect
 
-from bot.web.miniapp.app import serve_local_page
+from bot.web.miniapp.app import serve_local_miniapp
 from engine.game.model import Account
 from engine.game.rules import count_points
 from tests.bot.web.miniapp.client import secret_keys
@@ -110,7 +110,7 @@ async def test_the_button_says_what_it_waits_for(
 async def test_players_race_to_the_flag_in_colours_that_are_the_same_on_every_page(
     room: Room, address: str, browser: Browser
 ) -> None:
-    async with serve_local_page(room.services, room.place, BEN, 0) as address_of_ben:
+    async with serve_local_miniapp(room.services, room.location, BEN, 0) as address_of_ben:
         ana = await Player.open(browser, address)
         ben = await Player.open(browser, address_of_ben)
         for player in (BEN, MIRA, ANA):

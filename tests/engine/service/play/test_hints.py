@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from bot.texts.render import Writer
+from bot.texts.render import Renderer
 from engine.game.messages import Hint
 from engine.game.model import Account
 from engine.service.play.hints import choose_hint
@@ -45,7 +45,7 @@ async def test_a_stuck_room_gets_two_hints_two_minutes_apart(
     assert len(set(hints)) == len(hints) == 2
     board = await room.board()
     assert board.hints == hints
-    assert "".join(hints) in Writer().write_board(board)
+    assert "".join(hints) in Renderer().render_board(board)
     round_ = await room.round()
     view = await read_room_view(room.services, round_.room)
     assert view.round is not None
