@@ -18,11 +18,11 @@ from redis.asyncio import Redis
 
 from benchmarks.figure import Figure, compare
 from benchmarks.processes import DATABASES, open_installation
+from engine import redis_keys
 from engine.game.model import Limits, Round
 from engine.game.rules import SIZES, draw
 from engine.game.themes import THEMES
 from engine.ids import ROUND, IdMinter, RoomId, RoundId
-from engine.service.workers.maintenance import LIMITS_SYNCED
 from engine.store.database import Database
 from engine.store.plans import save_plan
 from engine.store.rounds import add_round, find_round, update_round
@@ -130,7 +130,7 @@ class _Rooms:
     async def _has_limits(self) -> bool:
         async with Redis.from_url(self._installation.valkey.url) as redis:
             server = await redis.info("server")
-            return await redis.get(LIMITS_SYNCED) == str(server["run_id"]).encode()
+            return await redis.get(redis_keys.LIMITS_SYNCED) == str(server["run_id"]).encode()
 
 
 def _build_round(round_id: RoundId, room: RoomId) -> Round:

@@ -1,22 +1,23 @@
 """Keeps the time and the size of the last backup in Redis."""
 
-from typing import Any, Final
+from typing import Any
 
 from rich import filesize
 
 from bot.texts.render import Renderer
+from engine import redis_keys
 from engine.lanes import RedisClient
-
-_LAST_BACKUP: Final = "{codemojex}:backup"
 
 
 async def record_backup(redis: RedisClient, size_bytes: int) -> None:
     now_s, _ = await redis.time()
-    await redis.hset(_LAST_BACKUP, mapping={"made_ms": now_s * 1_000, "size_bytes": size_bytes})
+    await redis.hset(
+        redis_keys.LAST_BACKUP, mapping={"made_ms": now_s * 1_000, "size_bytes": size_bytes}
+    )
 
 
 async def describe_last_backup(redis: RedisClient, now_ms: int) -> str:
-    backup: Any = await redis.hgetall(_LAST_BACKUP)
+    backup: Any = await redis.hgetall(redis_keys.LAST_BACKUP)
     if not backup:
         return 'No backup yet. See "Back up and restore" in docs/operations.md.'
     age = Renderer().render_duration(now_ms - int(backup[b"made_ms"]))

@@ -12,13 +12,12 @@ from telegram import Bot
 from telegram.error import BadRequest, ChatMigrated, Forbidden, TelegramError
 
 from bot.telegram.boards import forget_message
+from engine import redis_keys
 from engine.game.model import ChatLocation
 from engine.lanes import RedisClient
 from engine.service.core.context import Services
 from engine.service.core.tasks import repeat
 
-NOTICES: Final = "{codemojex}:notices"
-"""A sorted set of messages by when to delete them."""
 _SHOWN_MS: Final = 60_000
 _PAGE: Final = 20
 
@@ -30,7 +29,7 @@ async def note_notice(
 ) -> None:
     """Remember to delete a message in a minute."""
     notice = f"{location.chat_ref}:{location.thread}:{message_id}"
-    await redis.zadd(NOTICES, {notice: now_ms + _SHOWN_MS})
+    await redis.zadd(redis_keys.NOTICES, {notice: now_ms + _SHOWN_MS})
 
 
 class NoticeRemover:
@@ -46,10 +45,12 @@ class NoticeRemover:
         redis = self._services.redis
         now_ms = self._services.clock.now_ms()
         notices: Any = await redis.zrange(
-            NOTICES, "-inf", now_ms, byscore=True, offset=0, num=_PAGE
+            redis_keys.NOTICES, "-inf", now_ms, byscore=True, offset=0, num=_PAGE
         )
         for notice in notices:
-            is_mine = await redis.zrem(NOTICES, notice)  # another worker may have taken it
+            is_mine = await redis.zrem(
+                redis_keys.NOTICES, notice
+            )  # another worker may have taken it
             if is_mine:
                 chat_ref, thread, message_id = map(int, notice.split(b":"))
                 await self._delete(ChatLocation(chat_ref, thread), message_id)

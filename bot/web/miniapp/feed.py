@@ -14,13 +14,13 @@ from typing import Any, Final
 
 import structlog
 
+from engine import redis_keys
 from engine.game.request_id import RequestId
 from engine.ids import PlayerId, RoomId, RoundId
 from engine.lanes.server import reset_pools
 from engine.retries import is_set_within
 from engine.service.core.context import Services
 from engine.service.core.errors import is_outage
-from engine.service.core.events import CHANGES
 from engine.service.play.miniapp_views import RoomView, add_own_guesses, read_room_view
 from engine.store.guesses import ListedGuess
 
@@ -144,7 +144,7 @@ class RoomFeed:
     async def _listen(self, stop: asyncio.Event) -> None:
         """Subscribe to changes and handle them, until ``stop`` or an error of the connection."""
         async with self._services.redis.pubsub() as channel:
-            await channel.subscribe(CHANGES)
+            await channel.subscribe(redis_keys.CHANGES)
             for room in self._rooms.values():
                 room.changed.set()  # it may have changed before the subscription
             heard_at = time.monotonic()

@@ -2,19 +2,16 @@
 
 import json
 from collections.abc import Collection, Mapping
-from typing import Final
 
 import structlog
 
+from engine import redis_keys
 from engine.game.request_id import RequestId
 from engine.ids import RoomId
 from engine.lanes import REDIS_ERRORS
 from engine.service.core.context import Services
 from engine.service.core.errors import describe_error
 from engine.store.guesses import ListedGuess
-
-CHANGES: Final = "{codemojex}:changes"
-"""The channel for changed rooms and scored guesses."""
 
 _log = structlog.get_logger(__name__)
 
@@ -26,6 +23,6 @@ async def publish_changed_rooms(
 ) -> None:
     """Name the rooms that changed, and send the scored guesses for which a page may wait."""
     try:
-        await services.redis.publish(CHANGES, json.dumps([[*room_ids], scored or {}]))
+        await services.redis.publish(redis_keys.CHANGES, json.dumps([[*room_ids], scored or {}]))
     except (*REDIS_ERRORS, OSError) as error:
         _log.warning("publish_failed", rooms=len(room_ids), error=describe_error(error))

@@ -9,12 +9,11 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import Any, Final
 
+from engine import redis_keys
 from engine.ids import RoomId
 from engine.lanes import Stats
 from engine.service.core.context import Services
 
-_BUCKETS: Final = "{codemojex}:scored-buckets"
-"""The keys of the buckets, by time."""
 _ALL: Final = "all"
 """The member of a bucket that counts the guesses of all its rooms."""
 _WINDOW_MS: Final = 60_000
@@ -34,15 +33,15 @@ async def record_scored_counts(services: Services) -> None:
     if not scored:
         return
     now_ms = services.clock.now_ms()
-    key = f"{_BUCKETS}:{services.ids.node}-{now_ms}"
+    key = redis_keys.throughput_bucket(services.ids.node, now_ms)
     bucket = {**scored, _ALL: scored.total()}
     scored.clear()
     async with services.redis.pipeline(transaction=False) as pipeline:
         pipeline.zadd(key, bucket)
         pipeline.pexpire(key, _WINDOW_MS)
-        pipeline.zadd(_BUCKETS, {key: now_ms})
-        pipeline.zremrangebyscore(_BUCKETS, 0, now_ms - _WINDOW_MS)
-        pipeline.pexpire(_BUCKETS, _WINDOW_MS)
+        pipeline.zadd(redis_keys.THROUGHPUT_BUCKETS, {key: now_ms})
+        pipeline.zremrangebyscore(redis_keys.THROUGHPUT_BUCKETS, 0, now_ms - _WINDOW_MS)
+        pipeline.pexpire(redis_keys.THROUGHPUT_BUCKETS, _WINDOW_MS)
         await pipeline.execute()
 
 
@@ -74,5 +73,5 @@ async def list_most_scored_rooms(services: Services, limit: int) -> list[RoomId]
 
 async def _list_bucket_keys(services: Services) -> list[bytes]:
     since_ms = services.clock.now_ms() - _WINDOW_MS
-    keys: Any = await services.redis.zrangebyscore(_BUCKETS, since_ms, "+inf")
+    keys: Any = await services.redis.zrangebyscore(redis_keys.THROUGHPUT_BUCKETS, since_ms, "+inf")
     return list(keys)
