@@ -5,9 +5,9 @@ from typing import Annotated, Final
 
 from bot.cli.servers import ROOM_ARGUMENT, AsJson, parse_room, print_result, run_on_servers
 from bot.texts.operators import format_time, format_values
+from engine.game.operations import HistoryEntry
 from engine.service.core.context import Services
 from engine.service.operators.status import read_history
-from engine.store.history import HistoryEntry
 
 _MAX_ROWS: Final = 100
 

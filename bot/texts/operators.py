@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 from bot.texts.names import clean_name
 from bot.texts.render import Renderer
-from engine.store.history import Values
+from engine.game.operations import Values
 
 
 def format_title(title: str) -> str:

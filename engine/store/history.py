@@ -1,58 +1,14 @@
 """The audit trail: a row for each action of an operator."""
 
 import json
-from collections.abc import Mapping
-from dataclasses import dataclass
-from enum import StrEnum
-from typing import Any, Literal
+from typing import Any
 
 from sqlalchemy import Row, select
 
-from engine.ids import ActionId, PlayerId
+from engine.game.operations import Action, HistoryEntry, Operator, Verb
+from engine.ids import ActionId
 from engine.store.statements import Connection, insert_new
 from engine.store.tables import chats, history, rooms
-
-Values = Mapping[str, int | str | None]
-
-
-class Verb(StrEnum):
-    PAUSE = "pause"
-    RESUME = "resume"
-    SET = "set"
-    DRAIN = "drain"
-    REDRIVE = "redrive"
-    DELETE_DEAD = "delete dead"
-
-
-@dataclass(frozen=True, slots=True)
-class Operator:
-    name: str
-    tool: Literal["page", "terminal"]
-
-
-@dataclass(frozen=True, slots=True)
-class Action:
-    """``target`` is the id of a room, ``plan NAME`` or ``all rooms``.
-
-    ``player`` is set if a drain deleted only the guesses of this player.
-    """
-
-    verb: Verb
-    target: str
-    before: Values
-    after: Values
-    player: PlayerId | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class HistoryEntry:
-    """``title`` is the present title of the target's chat. It is None if there is no such room."""
-
-    id: ActionId
-    at_ms: int
-    operator: Operator
-    action: Action
-    title: str | None
 
 
 async def save_action(

@@ -4,10 +4,10 @@ from dataclasses import asdict
 
 from sqlalchemy import delete, select
 
-from engine.game.model import Limits
+from engine.game.model import LIMITS, Limits
 from engine.ids import RoomId
 from engine.store.statements import Connection, Insert, insert_new, insert_rows
-from engine.store.tables import LIMITS, global_pause, plans, rooms
+from engine.store.tables import global_pause, plans, rooms
 
 
 async def get_plans(sql: Connection) -> dict[str, Limits]:

@@ -17,9 +17,9 @@ from engine.game.days import day_of
 from engine.game.messages import Reason, Refusal
 from engine.ids import CHAT, ChatId
 from engine.service.core.context import Outcome, Services
+from engine.service.core.directory import read_chat_ref, read_room_at
 from engine.service.core.requests import Request, refuse
 from engine.service.daily.rounds import open_daily
-from engine.store.rooms import find_chat_ref, find_room
 
 _START: Final = re.compile(r"/start d(\d{1,7})-([0-9A-Za-z]{11})-([0-9a-f]{32})", re.ASCII)
 
@@ -31,8 +31,7 @@ class DailyLinks:
 
     async def write(self, request: Request) -> str:
         """Write the link for a member of a group who pressed the key *Today's code*."""
-        async with self._services.database.reading() as sql:
-            room = await find_room(sql, request.location)
+        room = await read_room_at(self._services, request.location)
         word = TODAY
         if room is not None:
             day = day_of(self._services.clock.now_ms())
@@ -54,8 +53,7 @@ class DailyLinks:
         if int(day) != day_of(self._services.clock.now_ms()):
             return await refuse(self._services, request, Refusal(Reason.OLD_LINK))
         chat = ChatId(CHAT + digits)
-        async with self._services.database.reading() as sql:
-            chat_ref = await find_chat_ref(sql, chat)
+        chat_ref = await read_chat_ref(self._services, chat)
         account_ref = request.account_ref
         if (
             chat_ref is None

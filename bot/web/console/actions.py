@@ -7,6 +7,8 @@ from typing import Final
 from starlette.exceptions import HTTPException
 
 from bot.web.console.queries import ActionForm, ActionQuery
+from engine.game.model import LIMITS
+from engine.game.operations import Operator, Values, Verb
 from engine.ids import RoomId
 from engine.service.core.context import Services
 from engine.service.core.directory import read_rooms
@@ -14,8 +16,6 @@ from engine.service.core.limits import parse_limit
 from engine.service.operators import actions
 from engine.service.operators.overview import list_matching_rooms
 from engine.service.operators.status import count_waiting, get_room, read_dead_by_room
-from engine.store.history import Operator, Values, Verb
-from engine.store.tables import LIMITS
 
 MAX_ROOMS: Final = 1_000
 """Each room takes a transaction, and proxies wait a minute for an answer."""

@@ -22,13 +22,13 @@ from bot.web.console.actions import run_action
 from bot.web.console.queries import ActionForm, parse
 from bot.web.console.rendering import Trends, hash_style, load_templates
 from bot.web.console.views import Context, Views
+from engine.game.operations import Operator, Verb
 from engine.retries import is_set_within
 from engine.service.core.context import Services
 from engine.service.core.errors import describe_error, is_outage
 from engine.service.core.limits import BadLimitError
 from engine.service.core.requests import UnknownRoomError
 from engine.service.operators.actions import UnknownPlanError
-from engine.store.history import Operator, Verb
 
 View = Callable[[QueryParams], Awaitable[Context]]
 

@@ -7,9 +7,8 @@ from typing import Annotated, TypeVar
 from pydantic import AfterValidator, BaseModel, BeforeValidator, StringConstraints, ValidationError
 from starlette.exceptions import HTTPException
 
+from engine.game.operations import RoomFilter, RoomKind, Verb
 from engine.ids import ACTION, PLAYER, ROOM, ActionId, PlayerId, RoomId, check
-from engine.store.history import Verb
-from engine.store.search import RoomFilter, RoomKind
 
 _Room = Annotated[RoomId, AfterValidator(partial(check, kind=ROOM))]
 _Player = Annotated[PlayerId, AfterValidator(partial(check, kind=PLAYER))]

@@ -15,6 +15,7 @@ from typing import Any, Final
 import structlog
 
 from engine import redis_keys
+from engine.game.model import ListedGuess
 from engine.game.request_id import RequestId
 from engine.ids import PlayerId, RoomId, RoundId
 from engine.lanes.server import reset_pools
@@ -22,7 +23,6 @@ from engine.retries import is_set_within
 from engine.service.core.context import Services
 from engine.service.core.errors import is_outage
 from engine.service.play.miniapp_views import RoomView, add_own_guesses, read_room_view
-from engine.store.guesses import ListedGuess
 
 _PAUSE_S: Final = 0.25
 _MAX_PAUSE_S: Final = 2.0

@@ -6,12 +6,12 @@ from collections.abc import Collection, Mapping
 import structlog
 
 from engine import redis_keys
+from engine.game.model import ListedGuess
 from engine.game.request_id import RequestId
 from engine.ids import RoomId
 from engine.lanes import REDIS_ERRORS
 from engine.service.core.context import Services
 from engine.service.core.errors import describe_error
-from engine.store.guesses import ListedGuess
 
 _log = structlog.get_logger(__name__)
 

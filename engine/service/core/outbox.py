@@ -4,18 +4,13 @@ from collections.abc import Sequence
 
 import structlog
 
-from engine.game.messages import AdminAction, BoardUpdate, Message, RoundOver
+from engine.game.messages import AdminAction, BoardUpdate, Message, OutgoingMessage, RoundOver
 from engine.game.model import Room
 from engine.ids import MESSAGE, MessageId
 from engine.lanes import REDIS_ERRORS, Submission
 from engine.service.core.context import Services
 from engine.service.core.errors import describe_error
-from engine.store.outbox import (
-    OutgoingMessage,
-    add_messages,
-    delete_all_messages,
-    oldest_message_ms,
-)
+from engine.store.outbox import add_messages, delete_all_messages, oldest_message_ms
 from engine.store.rounds import find_playing_rooms
 from engine.store.statements import Connection
 

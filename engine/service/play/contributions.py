@@ -3,13 +3,13 @@
 import asyncio
 from dataclasses import replace
 
-from engine.game.messages import Contribution, RoundOver
+from engine.game.messages import Contribution, OutgoingMessage, RoundOver
 from engine.game.narrowing import PlayedGuess, measure_halvings
 from engine.game.rules import find_size
 from engine.service.core.context import Services
 from engine.service.play.miniapp_views import MAX_LISTED_GUESSES
 from engine.store.guesses import list_oldest_guesses
-from engine.store.outbox import OutgoingMessage, save_content
+from engine.store.outbox import save_content
 
 
 async def add_contributions(services: Services, message: OutgoingMessage) -> OutgoingMessage:

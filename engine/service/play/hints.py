@@ -7,13 +7,12 @@ from typing import Final
 
 import structlog
 
-from engine.game.messages import Hint
+from engine.game.messages import Hint, OutgoingMessage
 from engine.game.model import Round
 from engine.ids import RoundId
 from engine.service.core.context import Services
 from engine.service.core.outbox import create_message
 from engine.store.guesses import count_recent_players
-from engine.store.outbox import OutgoingMessage
 from engine.store.rounds import LockedRound, update_round
 from engine.store.statements import Connection
 

@@ -11,7 +11,7 @@ from uuid import uuid4
 import httpx
 
 from engine.game.days import day_of
-from engine.game.messages import GuessResult
+from engine.game.messages import GuessResult, OutgoingMessage
 from engine.game.model import Room as Model
 from engine.game.model import Round
 from engine.game.request_id import Press, RequestId
@@ -22,7 +22,6 @@ from engine.service.core.context import Services
 from engine.service.workers.delivery import Sent
 from engine.store.daily import DailyResult, add_code, add_result
 from engine.store.guesses import GuessRecord, add_guesses
-from engine.store.outbox import OutgoingMessage
 from engine.store.players import save_player
 from tests.support.room import ANA, BEN, Room
 
