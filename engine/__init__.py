@@ -1,1 +1,1 @@
-"""The engine: ids, lanes, game, store and service. It knows no Telegram."""
+"""The engine: IDs, queues, game rules, storage and services. Independent of Telegram."""

@@ -1,6 +1,6 @@
-"""Emoji as clients type them, with spaces, variation selectors, zero-width and bidi characters.
+"""Emoji matching that ignores spaces and invisible characters, in linear time.
 
-The patterns take time in proportion to the length of the text.
+https://www.unicode.org/reports/tr51/
 """
 
 import re
@@ -28,5 +28,5 @@ def strip_invisible(text: str) -> str:
 
 
 def split_emoji(bare_text: str) -> Sequence[str]:
-    """The emoji of a bare text that is nothing but emoji; empty for any other text."""
+    """Split the output of ``strip_invisible`` into emoji. Empty if it contains other text."""
     return _EMOJI.findall(bare_text) if _ONLY_EMOJI.fullmatch(bare_text) else ()

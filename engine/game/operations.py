@@ -27,7 +27,7 @@ class Operator:
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """``target`` is the id of a room, ``plan NAME`` or ``all rooms``.
+    """``target`` is the ID of a room, ``plan NAME`` or ``all rooms``.
 
     ``player`` is set if a drain deleted only the guesses of this player.
     """
@@ -41,7 +41,7 @@ class Action:
 
 @dataclass(frozen=True, slots=True)
 class HistoryEntry:
-    """``title`` is the present title of the target's chat. It is None if there is no such room."""
+    """An audit trail entry. ``title`` is the room's current title, or None without a room."""
 
     id: ActionId
     at_ms: int
@@ -55,7 +55,7 @@ RoomKind = Literal["all", "paused", "limited", "unreachable"]
 
 @dataclass(frozen=True, slots=True)
 class RoomFilter:
-    """``search`` is a part of a chat's title, in upper or lower case, or the id of a room."""
+    """``search`` is a room ID or a case-insensitive substring of a chat title."""
 
     search: str = ""
     kind: RoomKind = "all"

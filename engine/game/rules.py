@@ -11,12 +11,12 @@ from engine.game.themes import Theme
 FULL_PLACE: Final = 100
 """Points for an emoji in its place."""
 STEP: Final = 20
-"""Points that each place off takes away."""
+"""Points lost for each position between an emoji and its correct place."""
 
 
 @dataclass(frozen=True, slots=True)
 class Size:
-    """``par`` is how many guesses a player needs who draws every conclusion.
+    """A difficulty level. ``par`` is the number of guesses a perfectly logical player needs.
 
     ``max_guesses`` is None if a round takes any number of guesses.
     """
@@ -39,7 +39,7 @@ SIZES: Final[Mapping[str, Size]] = {
 }
 """From the smallest to the largest."""
 DAILY: Final = Size("daily", 4, 10, par=5, max_guesses=8)
-"""The size of the code of the day. Other rounds can't have it."""
+"""The size reserved for dailies."""
 ALL_SIZES: Final[Mapping[str, Size]] = {**SIZES, DAILY.name: DAILY}
 
 
@@ -74,7 +74,7 @@ def is_probe(guess: Sequence[str]) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Draw:
-    """What a round is made of. Keyboard and secret are emoji codes, the nonce has 32 hex digits."""
+    """A round's random values: emoji codes, and a nonce of 32 hex digits."""
 
     keyboard: tuple[str, ...]
     secret: tuple[str, ...] = field(repr=False)

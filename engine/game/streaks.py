@@ -1,4 +1,4 @@
-"""Streaks: on how many days in a row a chat or a player solved the code of the day."""
+"""Streaks of consecutive solved dailies, for chats and players."""
 
 from collections.abc import Collection
 from typing import Final, NamedTuple
@@ -16,10 +16,10 @@ class Streaks(NamedTuple):
 
 
 def measure_streaks(solved_days: Collection[int], today: int) -> Streaks:
-    """Measure streaks up to ``today``, which isn't over and so isn't missed yet.
+    """Measure streaks up to ``today``, which does not count as missed yet.
 
-    Of any seven days of a streak, one may be missed. This day doesn't count. A second missed day
-    ends the streak, and the next streak begins with its own right to miss a day.
+    One missed day in any seven is forgiven, but adds nothing to the streak. A second one ends the
+    streak and resets the allowance.
     """
     solved = set(solved_days)
     current = 0

@@ -1,1 +1,1 @@
-"""What players, admins and operators can do, and what the workers do."""
+"""Use cases for players, admins and operators, and the background workers."""

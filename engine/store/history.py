@@ -31,7 +31,7 @@ async def save_action(
 async def list_history(
     sql: Connection, limit: int, target: str | None = None, older_than: str | None = None
 ) -> list[HistoryEntry]:
-    """List actions, newest first. ``older_than`` is the id of an action."""
+    """List actions, newest first. ``older_than`` is the ID of an action."""
     query = (
         select(history, chats.c.title)
         .select_from(history)

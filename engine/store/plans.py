@@ -29,7 +29,7 @@ async def find_room_ids_on_plan(sql: Connection, name: str) -> list[RoomId]:
 
 
 async def save_global_pause(sql: Connection, since_ms: int | None) -> None:
-    """Pause all rooms since a time, or end the pause."""
+    """Record the start of a global pause. None ends the pause."""
     if since_ms is None:
         await sql.execute(delete(global_pause))
     else:

@@ -1,4 +1,4 @@
-"""Add the code of the day, morning messages, languages, and the topic where a chat plays.
+"""Add the daily, digests, languages, and the topic where a chat plays.
 
 Revision: 20261221_daily, after 20261221_hints.
 """

@@ -1,4 +1,4 @@
-"""Remember the hints of a round, and since when nobody came closer.
+"""Add hints, and the count of guesses without progress.
 
 Revision: 20261221_hints, after 20261221_rights.
 """

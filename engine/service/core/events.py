@@ -1,4 +1,4 @@
-"""Tells the pages of rooms what changed."""
+"""Publishes room changes to Mini App clients."""
 
 import json
 from collections.abc import Collection, Mapping
@@ -21,7 +21,7 @@ async def publish_changed_rooms(
     room_ids: Collection[RoomId],
     scored: Mapping[RequestId, ListedGuess] | None = None,
 ) -> None:
-    """Name the rooms that changed, and send the scored guesses for which a page may wait."""
+    """Publish changed room IDs and scored guesses. Redis errors are only logged."""
     try:
         await services.redis.publish(redis_keys.CHANGES, json.dumps([[*room_ids], scored or {}]))
     except (*REDIS_ERRORS, OSError) as error:

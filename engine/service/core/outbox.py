@@ -1,4 +1,7 @@
-"""Writes messages into the outbox, and enqueues them after the commit."""
+"""The transactional outbox: store messages in the transaction, enqueue them after the commit.
+
+https://microservices.io/patterns/data/transactional-outbox.html
+"""
 
 from collections.abc import Sequence
 
@@ -27,7 +30,7 @@ def create_message(
 async def write_messages(
     services: Services, sql: Connection, room: Room, content: Message, reply_to: int | None = None
 ) -> Sequence[OutgoingMessage]:
-    """Write a message. A change of the room also changes its board, which is a second message."""
+    """Add a message to the outbox. An ``AdminAction`` also adds a board update."""
     messages = [create_message(services, room, content, reply_to)]
     if isinstance(content, AdminAction):
         messages.append(create_message(services, room, BoardUpdate(), reply_to))
@@ -36,10 +39,10 @@ async def write_messages(
 
 
 async def enqueue_messages(services: Services, messages: Sequence[OutgoingMessage]) -> None:
-    """Put committed messages on their chats' lanes. If Redis is away, ``maintenance`` does it.
+    """Enqueue committed messages. If Redis is unavailable, ``maintenance`` retries later.
 
-    Chats with a reveal or a new board are served next. Such a chat may be held until it can take
-    another answer. That hold ends, and the messenger decides whether the chat can take the reveal.
+    A reveal or a new board moves its chat to the front and lifts any hold. The messenger still
+    enforces the rate limit.
     """
     if not messages:
         return
@@ -54,9 +57,9 @@ async def enqueue_messages(services: Services, messages: Sequence[OutgoingMessag
 
 
 async def renew_boards(services: Services) -> int:
-    """Delete all unsent messages, and send a new board to each room whose round goes on.
+    """Replace all unsent messages with a new board for each running round.
 
-    A restored database has messages that chats got after the backup. Returns the number of boards.
+    A restored backup contains messages that were already delivered. Return the number of boards.
     """
     now_ms = services.clock.now_ms()
     async with services.database.transaction() as sql:

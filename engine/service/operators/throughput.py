@@ -28,7 +28,7 @@ class ScoredCounts:
 
 
 async def record_scored_counts(services: Services) -> None:
-    """Add the guesses that this process scored since the last call to the counts of all workers."""
+    """Flush this process's counts of scored guesses to Redis."""
     scored = services.metrics.scored_by_room
     if not scored:
         return

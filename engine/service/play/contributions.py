@@ -1,4 +1,4 @@
-"""Tells at the end of a round who narrowed down the code."""
+"""Computes how much each player helped to narrow down the code."""
 
 import asyncio
 from dataclasses import replace
@@ -13,10 +13,10 @@ from engine.store.outbox import save_content
 
 
 async def add_contributions(services: Services, message: OutgoingMessage) -> OutgoingMessage:
-    """Add to a reveal how much each player's guesses ruled out.
+    """Add players' contributions to a reveal. Other messages are returned unchanged.
 
-    This takes some milliseconds, so it isn't done in the transaction that ended the round. The
-    outbox keeps the result: a reveal may have to wait and be tried again.
+    This takes a few milliseconds, so it runs outside the transaction that ends the round. The
+    result is saved in the outbox for retries.
     """
     over = message.content
     if not isinstance(over, RoundOver) or over.contributions:

@@ -19,7 +19,7 @@ from engine.store.statements import Connection
 _STUCK_GUESSES: Final = 10
 _STUCK_PLAYERS: Final = 2
 _MAX_HINTS: Final = 2
-_PAUSE_MS: Final = 120_000
+_HINT_INTERVAL_MS: Final = 120_000
 
 _log = structlog.get_logger(__name__)
 
@@ -57,13 +57,13 @@ async def give_hints(
 def _may_get_hint(round_: Round, now_ms: int) -> bool:
     if len(round_.hints) >= _MAX_HINTS or round_.is_time_up(now_ms):
         return False
-    return now_ms - round_.hinted_ms >= _PAUSE_MS
+    return now_ms - round_.hinted_ms >= _HINT_INTERVAL_MS
 
 
 def choose_hint(round_: Round, rng: random.Random) -> str:
-    """Choose the code of an emoji that isn't hidden.
+    """Choose an emoji code that is not in the secret.
 
-    The choice is random: the first on the keyboard would tell that all before it are hidden.
+    The choice must be random: picking the first would reveal that all before it are in the secret.
     """
     known = {*round_.secret, *round_.hints}
     return rng.choice([code for code in round_.keyboard if code not in known])
