@@ -7,9 +7,8 @@ import pytest
 
 from tests.bot.cli.program import start_server
 from tests.bot.telegram.conftest import run_bot, telegram
-from tests.engine.service.conftest import services
 
-__all__ = ["program_server", "run_bot", "services", "telegram"]
+__all__ = ["program_server", "run_bot", "telegram"]
 
 
 @pytest.fixture(scope="session")

@@ -23,7 +23,7 @@ def is_listening(port: int) -> bool:
 
 
 @pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
-async def test_a_polling_bot_serves_the_link_and_an_open_stream_delays_no_stop(
+async def test_polling_bot_serves_the_console_and_open_streams_do_not_delay_shutdown(
     program_server: Popen[str], run_bot: RunBot, tmp_path: Path
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:
@@ -43,7 +43,7 @@ async def test_a_polling_bot_serves_the_link_and_an_open_stream_delays_no_stop(
         await stream.aread()  # raises if the stream was cut off
 
 
-async def test_a_link_has_the_public_address_and_lasts_a_day(
+async def test_link_has_the_public_address_and_lasts_a_day(
     program_server: Popen[str], tmp_path: Path
 ) -> None:
     environment = {"TELEGRAM_TOKEN": SETTINGS.token, "CODEMOJEX_PUBLIC_URL": "https://a.org/game/"}
@@ -55,7 +55,7 @@ async def test_a_link_has_the_public_address_and_lasts_a_day(
     assert grant.expires_s - time.time() == pytest.approx(86_400, abs=60)
 
 
-async def test_without_an_address_the_setting_is_named(
+async def test_missing_public_url_error_names_the_setting(
     program_server: Popen[str], tmp_path: Path
 ) -> None:
     done = await program.run(program_server, tmp_path, {"TELEGRAM_TOKEN": "1:test"}, "console")

@@ -25,7 +25,7 @@ def create_environment(telegram: FakeTelegram, chat_number: int) -> dict[str, st
     }
 
 
-async def test_an_account_that_never_started_the_bot_stops_the_start(
+async def test_startup_fails_if_the_operator_never_started_the_bot(
     program_server: Popen[str], telegram: FakeTelegram, tmp_path: Path
 ) -> None:
     environment = create_environment(telegram, telegram.user("Olga").id)
@@ -37,7 +37,7 @@ async def test_an_account_that_never_started_the_bot_stops_the_start(
 
 
 @pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
-async def test_the_end_of_the_embedded_valkey_is_reported_and_over_after_a_start(
+async def test_embedded_valkey_exit_raises_an_alert_that_resolves_after_restart(
     program_server: Popen[str],
     telegram: FakeTelegram,
     run_bot: RunBot,

@@ -11,7 +11,7 @@ from tests.bot.cli.program import run
 async def test_no_other_user_of_the_machine_can_read_the_game(
     program_server: subprocess.Popen[str], tmp_path: Path
 ) -> None:
-    """The database has the code of the open round."""
+    """The database contains the open round's secret code."""
     (tmp_path / "script").write_text("Ana: /newgame\n")
     done = await run(program_server, tmp_path, {}, "play", "--script", "script")
     assert done.code == 0

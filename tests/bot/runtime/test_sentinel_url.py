@@ -29,7 +29,7 @@ def test_tls_applies_to_all_servers_and_the_database_to_the_primary() -> None:
         "redis+sentinel://:s3cret@one/game?sentinel_pass=s3cret",
     ],
 )
-def test_a_malformed_url_is_rejected(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_malformed_url_is_rejected(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("REDIS_URL", url)
     with pytest.raises(ProgramError, match=r"write it as redis\+sentinel://") as raised:
         load_settings()

@@ -1,4 +1,4 @@
-"""The embedded Valkey keeps all answered writes, and ends with the process that started it."""
+"""The embedded Valkey keeps acknowledged writes and exits with its parent process."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def is_running(pid: int) -> bool:
 
 
 async def write_until_it_ends(server: EmbeddedValkey, end: Callable[[int], object]) -> set[bytes]:
-    """Call ``end`` with the server's pid while 50 clients write. Return the answered keys."""
+    """Call ``end`` with the server's pid while 50 clients write. Return the acknowledged keys."""
     answered: set[bytes] = set()
 
     async def write(client: AsyncRedis, number: int) -> None:
@@ -81,7 +81,7 @@ async def read_keys(server: EmbeddedValkey) -> set[bytes]:
         return set(cast("list[bytes]", await client.keys()))
 
 
-async def test_a_server_that_is_killed_under_load_keeps_all_that_it_answered(
+async def test_acknowledged_writes_survive_a_kill_under_load(
     tmp_path: Path,
 ) -> None:
     answered: set[bytes] = set()
@@ -94,10 +94,10 @@ async def test_a_server_that_is_killed_under_load_keeps_all_that_it_answered(
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux limits another process")
-async def test_a_server_whose_disk_is_full_ends_and_goes_on_once_there_is_room(
+async def test_server_exits_on_a_full_disk_and_recovers_once_space_is_freed(
     tmp_path: Path,
 ) -> None:
-    binary = tmp_path / "server"  # a full disk refuses writes, and sends no signal as a limit does
+    binary = tmp_path / "server"  # unlike a size limit, a full disk sends no signal
     binary.write_text(f"#!/bin/sh\ntrap '' XFSZ\nexec '{choose_server(tmp_path)}' \"$@\"\n")
     binary.chmod(0o700)
     with EmbeddedValkey(tmp_path / "data", binary=binary) as server:
@@ -110,7 +110,7 @@ async def test_a_server_whose_disk_is_full_ends_and_goes_on_once_there_is_room(
         assert answered <= await read_keys(server)
 
 
-async def test_a_killed_process_takes_its_server_with_it(
+async def test_server_exits_when_its_parent_is_killed(
     tmp_path: Path, owner: subprocess.Popen[str]
 ) -> None:
     assert owner.stdout is not None
@@ -126,7 +126,7 @@ async def test_a_killed_process_takes_its_server_with_it(
     assert find_running_valkey(tmp_path) is None
 
 
-def test_a_directory_has_one_owner(
+def test_directory_has_one_owner(
     tmp_path: Path, owner: subprocess.Popen[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert owner.stdout is not None
@@ -136,7 +136,7 @@ def test_a_directory_has_one_owner(
         EmbeddedValkey(tmp_path).__enter__()
 
 
-def test_what_keeps_it_from_starting_is_said_in_one_line(tmp_path: Path) -> None:
+def test_startup_failure_is_reported_in_one_line(tmp_path: Path) -> None:
     with pytest.raises(ProgramError, match=r"its log .* ends: .*not-a-number"):
         EmbeddedValkey(tmp_path, options={"databases": "not-a-number"}).__enter__()
     (tmp_path / "file").touch()
@@ -146,7 +146,7 @@ def test_what_keeps_it_from_starting_is_said_in_one_line(tmp_path: Path) -> None
         pass  # neither left the directory locked
 
 
-async def test_where_the_kernel_cannot_end_the_server_a_guard_does(tmp_path: Path) -> None:
+async def test_guard_stops_the_server_where_the_kernel_cannot(tmp_path: Path) -> None:
     command = ["/bin/sh", "-c", f"echo $$ > {tmp_path}/pid; exec sleep 60"]
     guard = [sys.executable, valkey_guard.__file__, "stdin", "0", *command]
     with subprocess.Popen(guard, stdin=subprocess.PIPE):  # noqa: ASYNC220 - starts at once

@@ -1,4 +1,4 @@
-"""Draws chats with the bot's real messages into ``docs/screens``: ``make screens``."""
+"""Renders chats with the bot's real messages into ``docs/screens``: ``make screens``."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ async def take(
 
 
 async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) -> None:
-    """Play in a group and in a private chat, and take pictures on the way."""
+    """Take screenshots of play in a group and in a private chat."""
     async with FakeTelegram(is_unlimited=True) as telegram, open_browser() as browser:
         telegram.has_mini_app = True
         bot = settings.model_copy(
@@ -160,7 +160,7 @@ async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) ->
 async def photograph_language(
     browser: Browser, bot: Settings, telegram: FakeTelegram, language: str
 ) -> None:
-    """Play a round in a group that speaks a language, and take pictures of its messages."""
+    """Take screenshots of a round in the given language."""
     renderer = Renderer(language)
     lina = telegram.user("Lina", language_code=language)
     group = telegram.supergroup("Codemojex", lina, telegram.user("Omar"))
@@ -187,7 +187,7 @@ async def photograph_language(
 async def photograph_daily(
     browser: Browser, bot: Settings, group: Chat, private: Chat, player: User
 ) -> None:
-    """Solve the code of the day, and take pictures of the way there."""
+    """Take screenshots while solving the daily."""
     await group.send(player, "/today")
     invitation = await group.wait_for("a new code every day")
     await take(browser, "daily-key", group, player, last=2)

@@ -1,4 +1,4 @@
-"""The code of the day: from the key in a group to the result in the private chat."""
+"""The daily, from the button in a group to the result in the private chat."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indire
 
 
 async def press_today(user: User, message: Message) -> str:
-    """Press *Today's code* below a group's message; answers the word after /start."""
+    """Press *Today's code* under a group message. Return the /start parameter."""
     press = await message.chat.press(user, message, "Today's code")
     await asyncio.wait_for(press.answer, 10)
     return press.url.partition("?start=")[2]
@@ -31,7 +31,7 @@ async def has_visits(bot: Settings) -> bool:
         return (await sql.execute(select(daily_visits))).first() is not None
 
 
-async def test_a_member_comes_from_the_group_and_solves_the_code_alone(
+async def test_member_comes_from_the_group_and_solves_the_code_alone(
     telegram: FakeTelegram, bot: Settings, group: Chat, ben: User
 ) -> None:
     await group.send(ben, "/today")
@@ -57,7 +57,7 @@ async def test_a_member_comes_from_the_group_and_solves_the_code_alone(
     telegram.assert_clean()
 
 
-async def test_a_link_that_is_not_for_the_player_today_gets_one_sentence_and_changes_nothing(
+async def test_invalid_daily_link_is_refused_and_changes_nothing(
     telegram: FakeTelegram, run_bot: RunBot, group: Chat, ana: User, ben: User
 ) -> None:
     with socket.socket() as free:
@@ -86,7 +86,7 @@ async def test_a_link_that_is_not_for_the_player_today_gets_one_sentence_and_cha
     telegram.assert_clean()
 
 
-async def test_the_seal_of_a_finished_code_tells_the_secret_only_the_next_day(
+async def test_daily_seal_reveals_the_secret_only_the_next_day(
     telegram: FakeTelegram, bot: Settings, ben: User
 ) -> None:
     private = telegram.private(ben)

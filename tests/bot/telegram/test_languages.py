@@ -1,4 +1,4 @@
-"""What everybody in a chat reads is in its language, and what one player reads in their own."""
+"""Shared messages use the chat's language. Personal ones use the player's."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indire
 
 
 async def read_toast(chat: Chat, user: User, label: str) -> str:
-    """Press a key of the chat's newest message with keys, and return the toast."""
+    """Press a button on the newest message that has buttons. Return the toast."""
     message = [message for message in chat.messages.values() if label in message.labels][-1]
     press = await chat.press(user, message, label)
     return await press.answer
 
 
-async def test_a_group_speaks_the_language_of_its_admin_and_toasts_that_of_their_player(
+async def test_group_uses_the_admin_language_and_toasts_use_the_player_language(
     telegram: FakeTelegram, bot: Settings
 ) -> None:
     lucia = telegram.user("Lucía", language_code="es-MX")
@@ -48,7 +48,7 @@ async def test_a_group_speaks_the_language_of_its_admin_and_toasts_that_of_their
 
 
 @pytest.mark.usefixtures("bot")
-async def test_a_player_chooses_a_language_for_toasts_everywhere(
+async def test_player_chooses_a_language_for_toasts_everywhere(
     telegram: FakeTelegram, group: Chat
 ) -> None:
     ana = telegram.user("Ana", language_code="pt")

@@ -21,7 +21,7 @@ from tests.support.waiting import wait_until
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
 
 
-async def test_nothing_in_sql_and_redis_names_a_player_who_deleted_the_own_data(
+async def test_deleted_player_leaves_no_trace_in_sql_or_redis(
     telegram: FakeTelegram,
     run_bot: RunBot,
     redis: Redis,
@@ -74,7 +74,7 @@ async def test_nothing_in_sql_and_redis_names_a_player_who_deleted_the_own_data(
 
 
 async def _dump(database: Database, redis: Redis) -> str:
-    """Write all rows of SQL and all values of Redis, each in a line."""
+    """Dump all SQL rows and Redis values, one per line."""
     lines = []
     async with database.reading() as sql:
         for table in metadata.sorted_tables:

@@ -1,4 +1,4 @@
-"""How many calls chats get, and which go first. Redis' clock goes on meanwhile."""
+"""Rate limits and priorities of Bot API calls. The Redis clock keeps running in these tests."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def group(number: int) -> ChatLocation:
 
 
 async def count_calls(limits: RateLimiter, first: int, *, goes_first: bool) -> int:
-    """Ask for a call to each of 40 groups, and count those that may be made within a second."""
+    """Request a call for each of 40 groups. Count the calls allowed within a second."""
     count = 0
     with suppress(TimeoutError):
         async with asyncio.timeout(0.9):
@@ -27,7 +27,7 @@ async def count_calls(limits: RateLimiter, first: int, *, goes_first: bool) -> i
     return count
 
 
-async def test_a_group_gets_eight_calls_at_once_and_then_one_every_five_seconds(
+async def test_group_gets_eight_calls_at_once_and_then_one_every_five_seconds(
     redis: Redis,
 ) -> None:
     limits = RateLimiter(redis, 10_000)
@@ -36,7 +36,7 @@ async def test_a_group_gets_eight_calls_at_once_and_then_one_every_five_seconds(
     assert all(0 < wait_ms <= 5_000 for wait_ms in waits_ms[8:])
 
 
-async def test_a_reveal_and_the_next_board_need_not_wait_when_answers_must(redis: Redis) -> None:
+async def test_reveal_and_the_next_board_need_not_wait_when_answers_must(redis: Redis) -> None:
     limits = RateLimiter(redis, 10_000)
     for _ in range(6):
         assert await limits.reserve_call(group(1), goes_first=True) == 0
@@ -45,21 +45,21 @@ async def test_a_reveal_and_the_next_board_need_not_wait_when_answers_must(redis
         assert await limits.reserve_call(group(1), goes_first=True) == 0
 
 
-async def test_answers_share_calls_only_while_many_people_guess(redis: Redis) -> None:
+async def test_answers_are_batched_only_while_many_players_guess(redis: Redis) -> None:
     limits = RateLimiter(redis, 10_000)
     waits_ms = [await limits.reserve_call(group(1), goes_first=False) for _ in range(4)]
     assert waits_ms[:3] == [0] * 3
     assert 0 < waits_ms[3] <= 500
 
 
-async def test_a_private_chat_gets_a_call_a_second(redis: Redis) -> None:
+async def test_private_chat_gets_a_call_a_second(redis: Redis) -> None:
     limits = RateLimiter(redis, 10_000)
     private = ChatLocation(1, is_private=True)
     assert await limits.reserve_call(private, goes_first=False) == 0
     assert 0 < await limits.reserve_call(private, goes_first=True) <= 1_000
 
 
-async def test_a_call_that_was_refused_for_its_content_is_free(redis: Redis) -> None:
+async def test_call_rejected_for_its_content_does_not_count(redis: Redis) -> None:
     limits = RateLimiter(redis, 10_000)
     private = ChatLocation(1, is_private=True)
     for _ in range(3):
@@ -78,7 +78,7 @@ async def test_reveals_go_before_answers_when_many_chats_wait(redis: Redis) -> N
     assert await answer == 0
 
 
-async def test_answers_go_before_morning_messages(redis: Redis) -> None:
+async def test_answers_go_before_digests(redis: Redis) -> None:
     limits = RateLimiter(redis, 28)
     for number in range(21):
         await limits.reserve_call(group(number), goes_first=False, can_wait=True)
@@ -90,7 +90,7 @@ async def test_answers_go_before_morning_messages(redis: Redis) -> None:
     assert await news == 0
 
 
-async def test_no_second_at_telegram_has_too_many_calls_however_long_some_are_on_their_way(
+async def test_global_rate_limit_holds_despite_varying_latency(
     redis: Redis,
 ) -> None:
     processes = [RateLimiter(redis, 28), RateLimiter(redis, 28)]
@@ -108,7 +108,7 @@ async def test_no_second_at_telegram_has_too_many_calls_however_long_some_are_on
         assert later - first >= 1
 
 
-async def test_no_chat_waits_for_a_clock_that_was_set_back(redis: Redis) -> None:
+async def test_clock_set_back_does_not_delay_chats(redis: Redis) -> None:
     limits = RateLimiter(redis, 28)
     an_hour_later_ms = int(time.time() + 3_600) * 1_000
     await redis.set(f"{{codemojex}}:limits:bucket:{group(1).chat_ref}", an_hour_later_ms, ex=3_600)
@@ -119,7 +119,7 @@ async def test_no_chat_waits_for_a_clock_that_was_set_back(redis: Redis) -> None
         assert await limits.reserve_call(group(2), goes_first=False) == 0
 
 
-async def test_three_refused_chats_halve_the_rate_of_all_and_each_minute_adds_a_call(
+async def test_three_rate_limited_chats_halve_the_global_rate_which_recovers_each_minute(
     redis: Redis,
 ) -> None:
     limits = RateLimiter(redis, 28)
@@ -127,7 +127,7 @@ async def test_three_refused_chats_halve_the_rate_of_all_and_each_minute_adds_a_
         await limits.pause_chat(group(number), 3_000)
     assert await count_calls(limits, 100, goes_first=True) == 28
     await redis.flushall()
-    for number in range(6):  # the last three were on their way
+    for number in range(6):  # the last three were in flight
         await limits.pause_chat(group(number), 3_000)
     assert 2_000 < await limits.reserve_call(group(1), goes_first=True) <= 3_000
     assert await count_calls(limits, 200, goes_first=True) == 14

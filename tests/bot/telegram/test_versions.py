@@ -1,4 +1,4 @@
-"""What the bot does with the newest Bot API, and on a server that is older."""
+"""Behaviour with the newest Bot API and with older servers."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ async def test_on_an_older_server_the_bot_says_how_to_allow_typed_guesses(
     telegram.assert_clean()
 
 
-async def test_a_group_without_the_bot_can_call_it_and_gets_one_message(
+async def test_group_without_the_bot_can_call_it_and_gets_one_message(
     telegram: FakeTelegram, run_bot: RunBot, ana: User
 ) -> None:
     elsewhere = telegram.supergroup("Elsewhere", ana)
@@ -52,7 +52,7 @@ async def test_a_group_without_the_bot_can_call_it_and_gets_one_message(
     telegram.assert_clean()
 
 
-async def test_only_the_player_who_asks_sees_profile_rules_help_and_table(
+async def test_profile_rules_help_and_leaderboard_are_ephemeral(
     telegram: FakeTelegram, run_bot: RunBot, group: Chat, ana: User
 ) -> None:
     answers = {

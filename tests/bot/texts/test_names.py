@@ -19,11 +19,11 @@ from bot.texts.names import clean_name, name_html
         ("x" * 100, None, "x" * 23 + "…"),
     ],
 )
-def test_a_name_is_short_and_visible(first: str, last: str | None, shown: str) -> None:
+def test_name_is_short_and_visible(first: str, last: str | None, shown: str) -> None:
     assert clean_name(first, last, 990_042) == shown
 
 
-def test_a_name_changes_nothing_around_it() -> None:
+def test_name_does_not_affect_surrounding_text() -> None:
     html = name_html("<b>&@everyone t.me/spam /pause")
     assert "<b>&lt;b&gt;&amp;" in html
     assert "@everyone" not in html

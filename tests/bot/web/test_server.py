@@ -10,7 +10,7 @@ from bot.web.server import serve
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="macOS may refuse its own hard limit")
-async def test_a_server_may_keep_more_pages_open_than_systemd_allows_at_first() -> None:
+async def test_server_raises_the_default_open_file_limit() -> None:
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     _, hard_limit = limits
     resource.setrlimit(resource.RLIMIT_NOFILE, (1_024, hard_limit))

@@ -1,4 +1,4 @@
-"""Serves the operators' page for tests and pictures."""
+"""Serves the console for tests and screenshots."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def make_token(*, is_reader: bool = False, valid_s: int = 600) -> str:
 
 @asynccontextmanager
 async def serve_console(services: Services) -> AsyncIterator[str]:
-    """Serve the page as behind a proxy that removes the path ``/game``, and give its address."""
+    """Serve the console as if behind a proxy that strips ``/game``. Yield its URL."""
     stop = asyncio.Event()
     app = build_app(services, None, dict, console=Console(services, SETTINGS, stop))
 

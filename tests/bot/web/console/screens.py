@@ -1,4 +1,4 @@
-"""Photographs the operators' page during a flood into ``docs/screens``: ``make screens``."""
+"""Saves screenshots of the console during a flood to ``docs/screens``: ``make screens``."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def start_chats(services: Services, tasks: asyncio.TaskGroup, stop: asynci
 
 
 async def take_pictures(desktop: Page, phone: Page) -> None:
-    await asyncio.sleep(WATCHED_S)  # the lines grow while the page is open
+    await asyncio.sleep(WATCHED_S)  # the charts fill while the console is open
     await desktop.screenshot(path=SCREENS / "console.png", full_page=True)
     await phone.screenshot(path=SCREENS / "console-phone.png")
     await desktop.emulate_media(color_scheme="dark")

@@ -1,4 +1,4 @@
-"""A page without a browser: it speaks what the scripts speak."""
+"""A Mini App client that uses the HTTP API without a browser."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class SilentMessenger:
     async def send(
         self, _room: Model, _open_round: Round | None, messages: Sequence[OutgoingMessage]
     ) -> Sent:
-        """All is sent."""
+        """Report every message as sent."""
         return Sent(messages)
 
     def answer_press(self, _press: Press, _answer: GuessResult, _language: str | None) -> None:
@@ -40,13 +40,13 @@ class SilentMessenger:
 
 
 class MiniAppClient:
-    """One player's page.
+    """One player's Mini App session.
 
     Args:
-        http: has the page's address.
+        http: a client with the Mini App's base URL.
 
     Attributes:
-        states: what the stream said of the room, while ``follow`` runs.
+        states: the room states received while ``follow`` runs.
     """
 
     def __init__(self, http: httpx.AsyncClient) -> None:
@@ -61,14 +61,14 @@ class MiniAppClient:
         self._http.headers["authorization"] = f"Bearer {session['token']}"
 
     async def post(self, path: str, **body: Any) -> httpx.Response:
-        """Send what a player does, with a new id unless there is one."""
+        """Post a player action, with a new request ID unless one is given."""
         return await self._http.post(f"page/{path}", json={"id": str(uuid4()), **body})
 
     async def get(self, path: str) -> httpx.Response:
         return await self._http.get(f"page/{path}")
 
     async def follow(self, states: int | None = None) -> None:
-        """Collect what the stream says, until it ends or there are so many states."""
+        """Collect states until the stream ends or the requested number has arrived."""
         async with self._http.stream("GET", "page/stream") as stream:
             async for line in stream.aiter_lines():
                 if line.startswith("data:") and "round" in (state := json.loads(line[5:])):
@@ -78,13 +78,13 @@ class MiniAppClient:
 
 
 async def secret_keys(room: Room) -> list[int]:
-    """The right guess of a room's round, by the numbers of its keys."""
+    """Return the round's secret code as button indexes."""
     round_ = await room.round()
     return [round_.keyboard.index(code) for code in round_.secret]
 
 
 async def add_many_guesses(room: Room) -> None:
-    """Add 600 guesses of Ben to a room's round, more than a page gets."""
+    """Add 600 guesses by Ben, which is more than the Mini App receives."""
     round_ = await room.round()
     async with room.services.database.transaction() as sql:
         ben = await save_player(sql, BEN, room.services.ids.mint)
@@ -107,7 +107,7 @@ async def add_many_guesses(room: Room) -> None:
 
 
 async def add_past_dailies(services: Services, *guess_counts: int) -> None:
-    """Let Ana have solved the codes of the last days, each with so many guesses. 0: not played."""
+    """Record Ana's recent dailies from their guess counts. 0 means not played."""
     today = day_of(services.clock.now_ms())
     async with services.database.transaction() as sql:
         ana = await save_player(sql, ANA, services.ids.mint)

@@ -1,10 +1,9 @@
-"""Prints what the page costs: ``python -m tests.bot.web.miniapp.measure``.
+"""Benchmarks the Mini App: ``python -m benchmarks.miniapp``.
 
-It measures the time from the press of *Guess* to its score, over HTTP, in a room with one player.
-It measures the processor time that a new guess costs the browser in a round with 480 guesses, and
-at the beginning of a round with 95,040 codes.
-Then 1,000 readers watch the page while players guess ten times a second. It measures the processor
-time of the page's process. At last it opens the page on slow 3G.
+- Latency from pressing *Guess* to the score, over HTTP, with one player.
+- Browser CPU time per guess, after 480 guesses and at the start of a round with 95,040 codes.
+- Server CPU time with 1,000 viewers and ten guesses a second.
+- Load time over slow 3G.
 """
 
 from __future__ import annotations
@@ -37,13 +36,13 @@ from tests.support.waiting import wait_until
 LONG_ROUND: Final = 480
 DRAWN: Final = 10
 DRAWING_S: Final = 2
-"""Until the page has shown a guess, and is still again."""
+"""Time for the Mini App to show a guess and finish animating."""
 WATCHERS: Final = 1_000
 WATCHED_S: Final = 15
 
 
 async def serve(directory: str, redis_url: str, stop: asyncio.Event) -> None:
-    """The page alone, in a process of its own."""
+    """Serve only the Mini App, in its own process."""
     url = database_url(load_settings(Path(directory)))
     async with (
         open_services(load_settings(), redis_url, url) as services,
@@ -54,13 +53,13 @@ async def serve(directory: str, redis_url: str, stop: asyncio.Event) -> None:
 
 
 async def measure(directory: str, redis_url: str, stop: asyncio.Event) -> None:
-    """Workers, guessing and watching are here."""
+    """Run the workers, players and viewers in this process."""
     url = database_url(load_settings(Path(directory)))
     async with open_services(load_settings(), redis_url, url, is_migrating=True) as services:
         room = Room(services)
         await room.post("/newgame easy")
         working = asyncio.create_task(WorkerPool(services, SilentMessenger()).run(stop))
-        command = [sys.executable, "-m", "tests.bot.web.miniapp.measure", directory, redis_url]
+        command = [sys.executable, "-m", "benchmarks.miniapp", directory, redis_url]
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as page:  # noqa: ASYNC220 - a tool
             assert page.stdout is not None
             address = (await asyncio.to_thread(page.stdout.readline)).strip()
@@ -122,7 +121,7 @@ async def measure_drawing(address: str, room: Room, size: str, played: int) -> N
         await asyncio.sleep(DRAWING_S)
         before_ms = await read_busy_ms()
         await asyncio.sleep(DRAWING_S)
-        clock_ms = await read_busy_ms() - before_ms  # the page's clock runs all the time
+        clock_ms = await read_busy_ms() - before_ms  # the countdown uses CPU even when idle
         for _ in range(DRAWN):
             before_ms = await read_busy_ms()
             await post_guess()
@@ -138,7 +137,7 @@ async def measure_drawing(address: str, room: Room, size: str, played: int) -> N
 
 
 async def measure_watchers(http: httpx.AsyncClient, room: Room, pid: int) -> None:
-    """Watch the page over bare connections, which cost this process little."""
+    """Watch the event stream over raw connections, which use little CPU here."""
     host = http.base_url.host
     authorization = http.headers["authorization"]
     request = f"GET /page/stream HTTP/1.1\r\nhost: {host}\r\nauthorization: {authorization}\r\n\r\n"
@@ -176,7 +175,7 @@ async def measure_watchers(http: httpx.AsyncClient, room: Room, pid: int) -> Non
 
 
 async def measure_slow_network(address: str) -> None:
-    """Open the page on slow 3G, each time by a browser that has nothing in its cache."""
+    """Load the Mini App over slow 3G, with an empty cache each time."""
     slow_3g = {
         "offline": False,
         "latency": 400,
