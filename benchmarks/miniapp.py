@@ -60,7 +60,7 @@ async def measure(directory: str, redis_url: str, stop: asyncio.Event) -> None:
         await room.post("/newgame easy")
         working = asyncio.create_task(WorkerPool(services, SilentMessenger()).run(stop))
         command = [sys.executable, "-m", "benchmarks.miniapp", directory, redis_url]
-        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as page:  # noqa: ASYNC220 - a tool
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as page:  # noqa: ASYNC220, S603 - runs this module
             assert page.stdout is not None
             address = (await asyncio.to_thread(page.stdout.readline)).strip()
             async with httpx.AsyncClient(base_url=address, timeout=30) as http:
@@ -97,10 +97,10 @@ async def measure_drawing(address: str, room: Room, size: str, played: int) -> N
     round_ = await room.round()
     codes = list(permutations(round_.keyboard, round_.size.places))
     codes.remove(round_.secret)
-    guesses = iter(random.Random(1).sample(codes, played + DRAWN))
+    guesses = iter(random.Random(1).sample(codes, played + DRAWN))  # noqa: S311 - test data
 
     async def post_guess() -> None:
-        player = random.randrange(2, 32)
+        player = random.randrange(2, 32)  # noqa: S311 - test data
         await room.post(
             "".join(round_.theme.emoji_of(next(guesses))), Account(player, f"P{player}")
         )

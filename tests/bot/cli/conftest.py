@@ -6,9 +6,6 @@ from collections.abc import Iterator
 import pytest
 
 from tests.bot.cli.program import start_server
-from tests.bot.telegram.conftest import run_bot, telegram
-
-__all__ = ["program_server", "run_bot", "telegram"]
 
 
 @pytest.fixture(scope="session")

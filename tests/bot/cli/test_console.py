@@ -12,7 +12,7 @@ import pytest
 
 from bot.web.console.access import Grant
 from tests.bot.cli import program
-from tests.bot.telegram.conftest import RunBot
+from tests.bot.conftest import RunBot
 from tests.bot.web.console.client import SETTINGS
 from tests.support.waiting import wait_until
 

@@ -11,7 +11,7 @@ from redis import Redis
 
 from bot.runtime.valkey import find_running_valkey
 from tests.bot.cli.program import run
-from tests.bot.telegram.conftest import RunBot
+from tests.bot.conftest import RunBot
 from tests.support.fake_telegram import FakeTelegram
 from tests.support.waiting import wait_until
 

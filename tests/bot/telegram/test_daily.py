@@ -11,7 +11,7 @@ from sqlalchemy import select, update
 from bot.settings import Settings
 from bot.signing import sign
 from engine.store.tables import daily_visits, rounds
-from tests.bot.telegram.conftest import RunBot
+from tests.bot.conftest import RunBot
 from tests.bot.telegram.guessing import live_boards, open_database, read_round, start_round, tap
 from tests.support.fake_telegram import Chat, FakeTelegram, Message, User
 

@@ -6,7 +6,7 @@ from pydantic import SecretStr
 from sqlalchemy import make_url
 
 from engine.store.postgres import CONNECT_ARGS
-from tests.bot.telegram.conftest import RunBot
+from tests.bot.conftest import RunBot
 from tests.bot.telegram.guessing import start_round
 from tests.support.fake_telegram import Chat, User
 from tests.support.servers.postgres import PostgresServer

@@ -13,7 +13,7 @@ from engine.service.workers import maintenance
 from engine.store.database import Database
 from engine.store.players import find_player
 from engine.store.tables import metadata
-from tests.bot.telegram.conftest import RunBot
+from tests.bot.conftest import RunBot
 from tests.bot.telegram.guessing import live_boards, open_database, read_round, start_round, tap
 from tests.support.fake_telegram import FakeTelegram
 from tests.support.waiting import wait_until

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from tests.bot.telegram.conftest import RunBot
+from tests.bot.conftest import RunBot
 from tests.bot.telegram.guessing import start_round
 from tests.support.fake_telegram import Chat, FakeTelegram, User
 from tests.support.waiting import wait_until
