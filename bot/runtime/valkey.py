@@ -30,11 +30,13 @@ _POLL_S: Final = 0.005
 
 
 class EmbeddedValkey:
-    """Runs a server on a unix socket during a ``with``.
+    """A context manager that runs Valkey on a Unix socket.
 
-    Every write is on disk before it is answered. Entering blocks. Enter it from the main thread:
-    the kernel ends the server together with the thread that started it. A ``ProgramError`` says if
-    the server can't start, or another process uses ``data_dir``.
+    Writes reach the disk before they are acknowledged. Entering blocks until the server is ready.
+    Enter from the main thread: the kernel stops the server when the starting thread exits.
+
+    Raises:
+        ProgramError: the server can't start, or another process is using ``data_dir``.
     """
 
     def __init__(
@@ -119,7 +121,7 @@ class EmbeddedValkey:
                 stdin=subprocess.PIPE,
                 stdout=log,
                 stderr=log,
-                pass_fds=(lock,),  # if this process is killed, the server still has to shut down
+                pass_fds=(lock,),  # hold the lock until the server exits, even if we are killed
                 start_new_session=True,  # Ctrl-C must not end the server before this process
             )
 
@@ -135,16 +137,20 @@ class EmbeddedValkey:
                     time.sleep(_POLL_S)
                 else:
                     return
-        raise ProgramError(f"the embedded Valkey did not start; {self.read_log_end()}")
+        raise ProgramError(f"the embedded Valkey did not start; {self.read_log_tail()}")
 
-    def read_log_end(self) -> str:
+    def read_log_tail(self) -> str:
         """Return the path and the last lines of the server's log, for an error message."""
         lines = self._log.read_text(errors="replace").splitlines()[-5:]
         return f"its log {self._log} ends: {' | '.join(lines) or '(empty)'}"
 
 
 def save_snapshot(data_dir: Path, url: str) -> Path:
-    """Let the running server write its present data into a new file, and return the file."""
+    """Run BGSAVE, wait for it, and return the path of the RDB file.
+
+    Raises:
+        ProgramError: the snapshot could not be written.
+    """
     with Redis.from_url(url) as client:
         snapshots = client.info("persistence")["rdb_saves"]
         client.bgsave(schedule=True)
@@ -169,7 +175,11 @@ def place_snapshot(data_dir: Path, snapshot: IO[bytes]) -> None:
 
 
 def make_data_dir(path: Path) -> None:
-    """Create the data directory with its lock file."""
+    """Create the data directory and its lock file.
+
+    Raises:
+        ProgramError: the directory is not writable.
+    """
     try:
         path.mkdir(parents=True, exist_ok=True)
         (path / "lock").touch()

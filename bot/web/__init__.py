@@ -1,1 +1,1 @@
-"""The web: rooms' pages, updates that Telegram posts, health checks and metrics."""
+"""The HTTP server, the Mini App and the console."""

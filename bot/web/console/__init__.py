@@ -1,1 +1,1 @@
-"""The operators' page."""
+"""The web console for operators."""

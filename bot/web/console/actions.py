@@ -1,4 +1,4 @@
-"""Finds the rooms of an action for its confirmation, and runs the confirmed action."""
+"""Previews and runs console actions."""
 
 import asyncio
 from dataclasses import dataclass
@@ -18,7 +18,7 @@ from engine.service.operators.overview import list_matching_rooms
 from engine.service.operators.status import count_waiting, get_room, read_dead_by_room
 
 MAX_ROOMS: Final = 1_000
-"""Each room takes a transaction, and proxies wait a minute for an answer."""
+"""Each room needs a transaction, and proxies typically time out after a minute."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Serves the operators' page. All its addresses are relative, since a proxy may add a path."""
+"""Serves the console. All URLs are relative, because a proxy may add a path prefix."""
 
 import asyncio
 import json
@@ -17,7 +17,7 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import Message, Receive, Scope, Send
 
 from bot.settings import Settings
-from bot.web.console.access import Grant, open_session, read_grant, refuse_script
+from bot.web.console.access import Grant, open_session, read_grant, require_navigation
 from bot.web.console.actions import run_action
 from bot.web.console.queries import ActionForm, parse
 from bot.web.console.rendering import Trends, hash_style, load_templates
@@ -33,14 +33,14 @@ from engine.service.operators.actions import UnknownPlanError
 View = Callable[[QueryParams], Awaitable[Context]]
 
 _REFRESH_S: Final = 1
-_MAX_PAUSE_S: Final = 5
+_MAX_INTERVAL_S: Final = 5
 _POLICY: Final = (
     "default-src 'none'; script-src 'self'; style-src '{style_hash}'; img-src data:; "
     "connect-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
 )
 _HEADERS: Final = {
     "cache-control": "no-store",
-    "cross-origin-opener-policy": "same-origin",  # see ``refuse_script``
+    "cross-origin-opener-policy": "same-origin",  # see ``require_navigation``
     "referrer-policy": "no-referrer",
     "x-content-type-options": "nosniff",
     "x-accel-buffering": "no",
@@ -50,7 +50,7 @@ _log = structlog.get_logger(__name__)
 
 
 class Console:
-    """An ASGI application. Its streams end at ``stop``, so the server needn't wait for them."""
+    """The console's ASGI app. Event streams close on ``stop`` so they don't delay shutdown."""
 
     def __init__(self, services: Services, settings: Settings, stop: asyncio.Event) -> None:
         self._services = services
@@ -63,7 +63,7 @@ class Console:
         views = Views(services, settings.default_limits)
         self._views = views
         routes = [
-            Route("/enter", self._show_entrance),
+            Route("/enter", self._show_sign_in),
             Route("/session", self._open_session),
             Route("/", partial(self._show, "rooms.html", views.read_rooms)),
             Route("/rooms-stream", partial(self._stream, "rooms_live.html", views.read_rooms)),
@@ -82,7 +82,7 @@ class Console:
         send = partial(_send_with_headers, send, self._headers)
         try:
             if request.method != "GET":
-                read_grant(self._key, request).refuse_reader()
+                read_grant(self._key, request).require_write_access()
             await self._router(scope, receive, send)
         except Exception as error:  # noqa: BLE001 - ``_explain`` logs bugs
             problem = _explain(error)
@@ -93,7 +93,7 @@ class Console:
     def _render(self, template: str, /, **context: object) -> str:
         return self._templates.get_template(template).render(context)
 
-    async def _show_entrance(self, _request: Request) -> Response:
+    async def _show_sign_in(self, _request: Request) -> Response:
         return HTMLResponse(self._render("enter.html"))
 
     async def _open_session(self, request: Request) -> Response:
@@ -106,32 +106,32 @@ class Console:
 
     async def _stream(self, template: str, view: View, request: Request) -> Response:
         grant = read_grant(self._key, request)
-        events = self._write_events(template, view, request.query_params, grant)
+        events = self._render_events(template, view, request.query_params, grant)
         return StreamingResponse(events, media_type="text/event-stream")
 
-    async def _write_events(
+    async def _render_events(
         self, template: str, view: View, parameters: QueryParams, grant: Grant
     ) -> AsyncIterator[str]:
-        """Yield the live part of a page again and again, until the link expires."""
+        """Yield the page's live HTML as server-sent events until the link expires."""
         trends = Trends()
-        pause_s: float = _REFRESH_S
-        while not await is_set_within(self._stop, pause_s) and not grant.is_expired:
-            begun_s = time.monotonic()
+        interval_s: float = _REFRESH_S
+        while not await is_set_within(self._stop, interval_s) and not grant.is_expired:
+            started_s = time.monotonic()
             try:
                 context = await view(parameters)
             except Exception as error:  # noqa: BLE001 - ``_explain`` logs bugs
                 html = self._render("problem_live.html", problem=_explain(error))
             else:
                 html = self._render(template, grant=grant, trends=trends, **context)
-            spent_s = time.monotonic() - begun_s
+            spent_s = time.monotonic() - started_s
             yield f"data:{json.dumps(html)}\n\n"
             # Refresh a slow page less often: operators watch it when the servers are busy.
-            pause_s = min(max(_REFRESH_S, 10 * spent_s), _MAX_PAUSE_S)
+            interval_s = min(max(_REFRESH_S, 10 * spent_s), _MAX_INTERVAL_S)
 
     async def _show_confirmation(self, request: Request) -> Response:
         grant = read_grant(self._key, request)
-        grant.refuse_reader()
-        refuse_script(request)
+        grant.require_write_access()
+        require_navigation(request)
         context = await self._views.read_confirmation(request.query_params)
         context["form_token"] = grant.to_form_token(self._key)
         return HTMLResponse(self._render("confirm.html", grant=grant, **context))
@@ -156,7 +156,7 @@ async def _send_with_headers(send: Send, headers: dict[str, str], message: Messa
 
 
 def _explain(error: Exception) -> HTTPException:
-    """Find the status and the sentence for an error. Log outages and bugs."""
+    """Convert an error to an HTTP status and message. Log outages and bugs."""
     if isinstance(error, HTTPException):
         return error
     if isinstance(error, (UnknownRoomError, UnknownPlanError)):

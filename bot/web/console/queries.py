@@ -1,4 +1,4 @@
-"""The values that the operators' page reads from its addresses and forms."""
+"""Models for the console's query strings and forms."""
 
 from collections.abc import Mapping
 from functools import partial
@@ -13,7 +13,7 @@ from engine.ids import ACTION, PLAYER, ROOM, ActionId, PlayerId, RoomId, check
 _Room = Annotated[RoomId, AfterValidator(partial(check, kind=ROOM))]
 _Player = Annotated[PlayerId, AfterValidator(partial(check, kind=PLAYER))]
 _Action = Annotated[ActionId, AfterValidator(partial(check, kind=ACTION))]
-# PostgreSQL refuses texts with a zero byte.
+# PostgreSQL rejects text that contains NUL.
 _Text = Annotated[str, StringConstraints(strip_whitespace=True, pattern=r"^[^\x00]*$")]
 
 M = TypeVar("M", bound=BaseModel)
@@ -38,7 +38,7 @@ class HistoryQuery(BaseModel):
 
 
 class ActionQuery(RoomsQuery):
-    """An action to confirm: for ``room``, or else for all rooms of the filter."""
+    """An action to confirm. If ``room`` is None, it applies to all rooms matching the filter."""
 
     verb: Verb
     room: _Room | None = None
@@ -62,7 +62,11 @@ class ActionForm(BaseModel):
 
 
 def parse(model: type[M], values: Mapping[str, str]) -> M:
-    """Read the values, or refuse them with 400."""
+    """Validate query or form values.
+
+    Raises:
+        HTTPException: 400 if a value is missing or invalid.
+    """
     try:
         return model.model_validate(dict(values))
     except ValidationError as error:

@@ -1,4 +1,4 @@
-"""Fills in the templates. Jinja escapes every value."""
+"""Jinja setup and template helpers."""
 
 import base64
 import hashlib
@@ -13,13 +13,13 @@ _MAX_POINTS: Final = 60
 
 
 class Trends:
-    """The latest values of the figures on an open page."""
+    """Recent values for the sparklines on an open page."""
 
     def __init__(self) -> None:
         self._values: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=_MAX_POINTS))
 
     def extend_line(self, figure: str, value: int) -> str:
-        """Add a value, and return the SVG points of the figure's line, from 0,0 to 100,100."""
+        """Add a value, and return the sparkline's SVG points in a 100 by 100 box."""
         values = self._values[figure]
         if not values:
             values.append(value)  # a line needs two points

@@ -42,8 +42,8 @@ async function recover() {
   if (response?.status === 401) location.reload();
 }
 
-// Changes only the nodes that differ, so focus, selected text and a begun click survive.
-// A link with another address is replaced: a begun click must not reach another room.
+// Changes only the nodes that differ, so focus, selected text and a click in progress survive.
+// A link with another address is replaced: a click in progress must not reach another room.
 function updateChildren(parent, newParent) {
   const oldNodes = [...parent.childNodes];
   for (const node of [...newParent.childNodes]) {
