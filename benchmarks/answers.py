@@ -1,6 +1,6 @@
 """Single guesses: Telegram posts one, a worker scores it, and the bot answers in the chat.
 
-A bot, a worker, Valkey and PostgreSQL run as operators run them. Each guess has a chat of its own:
+A bot, a worker, Valkey and PostgreSQL run as in production. Each guess gets its own chat because,
 in one chat, several answers share a message.
 """
 
@@ -28,7 +28,7 @@ _SETTINGS: Final = {"CODEMOJEX_CALLS_PER_SECOND": "0"}
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
-    """Processor time of a guess that comes alone, and guesses answered a second."""
+    """Measure the CPU time of a single guess, and guesses answered per second."""
     runs = 3 if is_quick else 10
     with open_installation() as installation:
         cpu_ms, per_second = uvloop.run(_play(installation, runs))
@@ -47,7 +47,9 @@ async def _play(installation: Installation, runs: int) -> tuple[list[float], lis
         player = telegram.user("Ana")
         chats = [telegram.supergroup(f"Room {number}", player) for number in range(_AT_ONCE)]
         guesses = await _open_rounds(Database(installation.database_url), chats, player)
-        await _guess_by_turns(chats, player, guesses, 5)  # statements and players are known now
+        await _guess_by_turns(
+            chats, player, guesses, 5
+        )  # warm-up: prepares statements, creates players
         for _ in range(runs):
             cpu_s = _sum_cpu_s(installation)
             for chat in chats * 4:

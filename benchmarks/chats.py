@@ -1,6 +1,6 @@
-"""Groups that play at once: how long they wait for new boards, answers and reveals.
+"""Latency of boards, answers and reveals while many groups play.
 
-Telegram's limits are in force. Its fake refuses calls over a limit, and then the benchmark fails.
+The benchmark fails if the bot exceeds one of Telegram's rate limits.
 """
 
 from __future__ import annotations
@@ -28,15 +28,15 @@ from tests.support.waiting import wait_until
 
 _GROUPS: Final = (20, 150, 1_000)
 _INTERVAL_S: Final = 10
-"""Between two messages of a group."""
+"""Interval between a group's messages."""
 _GUESSES: Final = 12
-"""Of a round. The last one is right."""
+"""Guesses per round. The last one is correct."""
 _JOINING_A_SECOND: Final = 20
 _MAX_WAIT_MS: Final = 300_000
 
 
 Waits = Mapping[str, list[float]]
-"""How long chats waited in ms, by what they waited for."""
+"""Latencies in ms, by kind of message."""
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
@@ -64,7 +64,7 @@ async def _play(installation: Installation, count: int, seconds: int) -> list[Fi
         await database.close()
         telegram.assert_clean()
     sent = [sent for group in groups for sent in group.chat.sent]
-    figures = [Figure(f"{count} groups: most calls in a second", _count_most(sent), "", aim="30")]
+    figures = [Figure(f"{count} groups: most calls in a second", _count_peak(sent), "", aim="30")]
     for what, waits_ms in waits.items():
         cuts = quantiles(waits_ms, n=100)
         figures.append(Figure(f"{count} groups: {what}, p50", cuts[49], "ms"))
@@ -72,7 +72,7 @@ async def _play(installation: Installation, count: int, seconds: int) -> list[Fi
     return figures
 
 
-def _count_most(sent: Sequence[SentText]) -> int:
+def _count_peak(sent: Sequence[SentText]) -> int:
     """Count the messages and edits of the busiest second."""
     times_ms = sorted(each.sent_ms for each in sent)
     first = 0
@@ -117,7 +117,7 @@ class Group:
             guesses = _GUESSES
 
     async def _send(self, text: str, is_answer: Callable[[SentText], bool], kind: str) -> None:
-        """Send a message, and note how long the chat waited for the answer."""
+        """Send a message and record the latency of the answer."""
         seen = len(self.chat.sent)
         began_at = time.perf_counter()
         await self.chat.send(self._player, text)
@@ -142,4 +142,4 @@ def _shows(text: str, sent: SentText) -> bool:
 
 
 def _list_data(message: Message) -> str:
-    return " ".join(key.get("callback_data", "") for row in message.keyboard for key in row)
+    return " ".join(button.get("callback_data", "") for row in message.keyboard for button in row)

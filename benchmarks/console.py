@@ -1,4 +1,4 @@
-"""How long the operators' page takes to open in Chromium, with 10,000 rooms.
+"""How long the console takes to open in Chromium, with 10,000 rooms.
 
 A bot serves the page from PostgreSQL and Valkey. No worker runs, so the guesses keep waiting.
 """
@@ -87,7 +87,7 @@ async def _measure(installation: Installation, runs: int) -> list[Figure]:
 
 
 async def _make_all_busy(services: Services) -> None:
-    """Let ten guesses wait in each room, after a minute in which each room was always served."""
+    """Queue ten guesses per room, and record a minute of throughput for each."""
     for _ in range(10):
         jobs = [Submission(room, services.ids.mint(JOB), b"") for room in _ROOMS]
         await services.guesses.enqueue_many(jobs)

@@ -1,4 +1,4 @@
-"""Players in many groups who type, tap, or guess on the page, as fast as the bot lets them."""
+"""Players in many groups who type, tap, or guess in the Mini App, as fast as the bot lets them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.support.fake_telegram.http_messages import read_http
 from tests.support.fake_telegram.webhook import Connection
 
 _AT_ONCE: Final = 100
-"""Telegram has at most so many posts in flight."""
+"""Maximum number of concurrent webhook requests from Telegram."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class Player:
         await self.type_codes(self.draw_wrong_codes())
 
     async def tap_guess(self) -> None:
-        """Press the keys of a guess, and wait for each toast."""
+        """Press the buttons for a guess, and wait for each toast."""
         keys = [self.round.keyboard.index(code) for code in self.draw_wrong_codes()]
         digits = self.round.id.removeprefix(ROUND)
         taps = [f"t{digits}:{key}" for key in keys]
@@ -68,7 +68,7 @@ async def act_in_turn(players: Iterable[Player], action: Action) -> None:
 
 
 class Pages:
-    """The open pages of players. Bare connections leave the cores to the bot."""
+    """Open Mini App sessions. Uses raw connections to leave the CPU to the bot."""
 
     def __init__(self, address: str) -> None:
         self._host, _, self._port = address.partition(":")
@@ -77,7 +77,7 @@ class Pages:
         self._readings: list[asyncio.Task[bytes]] = []
 
     async def open(self, player: Player) -> None:
-        """Follow the link below the board, and go on reading the room's news."""
+        """Follow the link below the board and keep reading the room's events."""
         link = live_boards(player.chat)[-1].keyboard[-1][0]["url"]
         start = link.partition("?startapp=")[2]
         user = json.dumps({"id": player.user.id, "first_name": player.user.first_name})

@@ -1,6 +1,6 @@
-"""The morning messages of 50,000 chats, and how long answers to guesses take meanwhile.
+"""Digests for 50,000 chats, and their effect on the latency of guesses.
 
-Telegram's limits are in force. The same groups play before and while morning messages are due.
+Telegram's rate limits apply. The same groups play before and while the digests are due.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ from tests.support.installation import Installation
 
 _CHATS: Final = 50_000
 _PLAYING: Final = 60
-"""Groups that play: six messages a second."""
+"""Active groups. Together they send six messages per second."""
 _JOINING_S: Final = 15
 _SETTLING_S: Final = 8
 _DAYS: Final = 2
-"""On which two members of each chat played."""
+"""Past days on which two members of each chat played."""
 _FILL: Final = (
     """
     INSERT INTO chats (id, chat_ref, is_private, title, is_unreachable)
@@ -62,7 +62,7 @@ _FILL: Final = (
     "ANALYZE",
 )
 _SKIP_FOREIGN_KEYS: Final = "SET LOCAL session_replication_role = replica"
-"""Checking them takes longer than a statement may."""
+"""Checking these would exceed the statement timeout."""
 _MAKE_DUE: Final = "UPDATE chats SET digest_ms = CAST(substr(id, 4) AS bigint) WHERE title = ''"
 
 
@@ -86,7 +86,7 @@ async def _play(installation: Installation, seconds: int) -> list[Figure]:
         sleepers = [
             telegram.supergroup("Sleepers", owner) for _ in range(20 * (seconds + _SETTLING_S))
         ]
-        await _name_chats(database, [chat.id for chat in sleepers])
+        await _assign_chat_refs(database, [chat.id for chat in sleepers])
         for name in ("bot", "worker"):
             await asyncio.to_thread(installation.start, name)
         groups = [Group(telegram, database, waits, number) for number in range(_PLAYING)]
@@ -97,7 +97,7 @@ async def _play(installation: Installation, seconds: int) -> list[Figure]:
         without_digests = waits["answers"].copy()
         async with database.transaction() as sql:
             await sql.execute(text(_MAKE_DUE))
-        await asyncio.sleep(_SETTLING_S)  # the database writes down what the statement changed
+        await asyncio.sleep(_SETTLING_S)  # the database flushes the changed rows
         waits["answers"].clear()
         sent_before = _count_reached(sleepers)
         await asyncio.sleep(seconds)
@@ -116,7 +116,7 @@ async def _play(installation: Installation, seconds: int) -> list[Figure]:
 
 
 def _count_reached(chats: Sequence[Chat]) -> int:
-    """Count the chats that have got their message."""
+    """Count the chats that have received their digest."""
     return len([chat for chat in chats if chat.sent])
 
 
@@ -140,8 +140,8 @@ async def _fill(database: Database) -> None:
             await sql.execute(text(statement), {"count": _CHATS, "today": today})
 
 
-async def _name_chats(database: Database, chat_refs: Sequence[int]) -> None:
-    """Give the first chats the numbers of chats that Telegram knows."""
+async def _assign_chat_refs(database: Database, chat_refs: Sequence[int]) -> None:
+    """Give the first chats IDs that exist in the fake Telegram."""
     change = text("UPDATE chats SET chat_ref = :new WHERE chat_ref = :old")
     numbers = [{"new": chat_ref, "old": -old} for old, chat_ref in enumerate(chat_refs, 1)]
     async with database.transaction() as sql:

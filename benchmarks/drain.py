@@ -1,4 +1,4 @@
-"""Jobs that do nothing, worked off by one worker process: the lanes beside other queues."""
+"""Throughput of one worker on no-op jobs, compared with other queues."""
 
 from __future__ import annotations
 

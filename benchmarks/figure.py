@@ -1,4 +1,4 @@
-"""What a benchmark answers, and the server that most of them need."""
+"""Benchmark results, and a Valkey server for benchmarks."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from bot.runtime.valkey import EmbeddedValkey
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """A median, and how many times that of what it is ``beside`` it is."""
+    """A median and its ratio to the baseline named in ``beside``."""
 
     what: str
     value: float
@@ -34,19 +34,19 @@ class Figure:
 def compare(
     what: str, unit: str, runs: Sequence[float], beside: str, others: Sequence[float], **aim: str
 ) -> Figure:
-    """The median of some runs beside that of others."""
+    """Compare the medians of two sets of runs."""
     value, other = median(runs), median(others)
     return Figure(what, value, unit, f"{beside} ({round_figure(other)})", value / other, **aim)
 
 
 def round_figure(value: float) -> str:
-    """As many digits as mean something."""
+    """Round to the significant digits."""
     return f"{value:,.0f}" if value >= 100 else f"{value:.2f}"
 
 
 @contextmanager
 def open_valkey() -> Iterator[str]:
-    """The address of a fresh server that writes nothing to disk."""
+    """Start a server without persistence and yield its URL."""
     with (
         tempfile.TemporaryDirectory(prefix="codemojex-bench-") as home,
         EmbeddedValkey(Path(home), options={"appendonly": "no"}) as server,

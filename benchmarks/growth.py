@@ -1,6 +1,6 @@
-"""Board, page and reveal of a round with 300,000 guesses, beside those of a round with 100.
+"""Board, Mini App and reveal latency for a round with 300,000 guesses versus 100.
 
-The times are those of the service with its database and queue, without Telegram and browser.
+Covers the service, database and queue, but not Telegram or the browser.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ from tests.support.room import ANA, Room, score_all, unsent
 
 _FEW_GUESSES: Final = 100
 _MORE_GUESSES: Final = 2_000
-"""Enough to fill every list. From here on nothing may grow."""
+"""Enough guesses to fill every list. Costs must not grow beyond this point."""
 _FEW_PLAYERS: Final = 4
 _WRITE_BATCH_SIZE: Final = 5_000
 _RUNS: Final = 21
@@ -88,8 +88,8 @@ class _PlayedRound:
 _STEPS: Final[dict[str, Callable[[_PlayedRound], Awaitable[None]]]] = {
     "/board": _PlayedRound.show_board,
     "/me": _PlayedRound.show_profile,
-    "page opens": _PlayedRound.open_page,
-    "page update": _PlayedRound.update_page,
+    "Mini App launch": _PlayedRound.open_page,
+    "Mini App update": _PlayedRound.update_page,
     "round ends": _PlayedRound.crack_code,
 }
 
@@ -113,7 +113,7 @@ async def _play(installation: Installation, database: str, count: int) -> list[F
             await _fill_round(Room(services, -3), count, few),
             await _fill_round(Room(services, -4), count, many),
         ]
-        if services.database.is_postgresql:  # it would do that by itself within a minute
+        if services.database.is_postgresql:  # autovacuum would do this within a minute
             async with services.database.autocommit() as sql:
                 await sql.execute(text("ANALYZE"))
         figures = []
@@ -160,7 +160,7 @@ async def _fill_round(room: Room, count: int, guessers: Sequence[PlayerId]) -> _
 def _draw_guesses(
     services: Services, round_: Round, guessers: Sequence[PlayerId]
 ) -> Iterator[GuessRecord]:
-    """Yield wrong guesses of players in turn, without end."""
+    """Yield wrong guesses forever, cycling through the players."""
     tried = set()
     number = 0
     while True:

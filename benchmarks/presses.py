@@ -1,7 +1,6 @@
-"""Presses of keys: how long a player waits for the toast.
+"""Latency from a button press to its toast.
 
-Telegram posts the presses to a bot. A bot, a worker, Valkey and PostgreSQL run as operators run
-them.
+Presses arrive by webhook. The bot, a worker, Valkey and PostgreSQL run as in production.
 """
 
 from __future__ import annotations
@@ -69,7 +68,7 @@ async def _play(installation: Installation, runs: int) -> _Waits:
         await chat.send(players[0], "/newgame classic 1440")
         await chat.wait_for("Be the first")
         taps = _Taps(chat, live_boards(chat)[-1])
-        await taps.tap_together(players[:100])  # connections are open from now on
+        await taps.tap_together(players[:100])  # warms up the connections
         for _ in range(runs):
             for _ in range(50):
                 waits.alone += await taps.tap_together(players[:1])

@@ -1,4 +1,4 @@
-"""Installs the processes of a benchmark, and reads what they use."""
+"""Sets up a benchmark's processes and reads their resource usage."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def find_pids(installation: Installation) -> dict[str, int]:
 
 
 def read_cpu_s(pid: int) -> float:
-    """Read how long a process and its children have run on a core, also children that ended."""
+    """Return the CPU time of a process and its children, including those that exited."""
     parent = psutil.Process(pid)
     cpu_s = 0.0
     for process in (parent, *parent.children()):

@@ -1,7 +1,7 @@
 """Producers and workers of the lanes and of dramatiq, for a fair comparison.
 
 ``python -m benchmarks.queues NAME URL JOBS`` is a worker that runs JOBS jobs. It prints a line when
-it is ready, and then its jobs a second and their waiting times.
+it is ready, and then its jobs per second and their latencies.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ from engine.lanes import Job, Lanes, Submission, Worker, WorkerOptions
 
 GROUPS: Final = 10_000
 _AT_ONCE: Final = 1_000
-# With which each is fastest.
+# The fastest setting for each queue.
 _OPTIONS: Final = WorkerOptions(batch=200, concurrency=4)
 _THREADS: Final = 16
 
 
 def make_job(number: int, groups: int = GROUPS) -> Submission:
-    """Make a job whose payload is the present time. Its group has a weight, as on a plan."""
+    """Make a job whose payload is the current time. Its group has a weight, as on a plan."""
     group = number % groups
     return Submission(
         ROOM + encode(group),
@@ -43,7 +43,7 @@ def make_job(number: int, groups: int = GROUPS) -> Submission:
 
 
 def send(name: str, url: str, jobs: int, pause_s: float = 0) -> None:
-    """Hand jobs in: together, or one after the other with a pause before each."""
+    """Enqueue jobs, either together or one by one at an interval."""
     if name == "lanes":
         uvloop.run(_send_to_lanes(url, jobs, pause_s))
         return
@@ -68,7 +68,7 @@ async def _send_to_lanes(url: str, jobs: int, pause_s: float) -> None:
 def start_worker(
     name: str, url: str, jobs: int, python: str = sys.executable
 ) -> Iterator[subprocess.Popen[str]]:
-    """Start a worker process; it is ready."""
+    """Start a worker process and wait until it is ready."""
     # -P imports the checkout that belongs to this Python, not the working directory.
     command = [python, "-P", "-m", "benchmarks.queues", name, url, str(jobs)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:  # noqa: S603 - our own
@@ -81,7 +81,7 @@ def start_worker(
 
 
 def read_result(process: subprocess.Popen[str]) -> dict[str, float]:
-    """What a worker process says in the end."""
+    """Read the result that a worker prints when it finishes."""
     assert process.stdout is not None
     result: dict[str, float] = json.loads(process.stdout.readline())
     return result

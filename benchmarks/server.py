@@ -1,4 +1,4 @@
-"""What a job costs the server, by its own count: that has neither client nor network in it."""
+"""Server time per job from the server's own statistics, excluding client and network."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _WAITING: Final = 5_000
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
-    """A claim and its settlement, and an admission, beside the same among few groups."""
+    """Compare the cost of enqueue, claim and completion with many groups and with few."""
     with open_valkey() as url:
         runs = uvloop.run(_measure(url, 10 if is_quick else 50))
     for what in ("claimed and settled", "admitted"):
@@ -48,7 +48,7 @@ async def _measure(url: str, count: int) -> dict[tuple[str, int], list[float]]:
 
 
 class _Queue:
-    """One that has as many jobs after a run as before."""
+    """A queue whose length is the same before and after each run."""
 
     def __init__(self, redis: Redis, groups: int) -> None:
         self._lanes = Lanes(redis, f"bench{groups}", job_kind=JOB)
@@ -64,7 +64,7 @@ class _Queue:
 
 
 async def _cost_us(redis: Redis, work: Callable[[], Awaitable[None]]) -> float:
-    """The server's time of a job, in the scripts of some calls."""
+    """Return the server's script time per job."""
     await redis.config_resetstat()
     for _ in range(_CALLS):
         await work()

@@ -1,4 +1,4 @@
-"""Starts of ``codemojex up`` with 50,000 open rooms, beside starts with 100.
+"""Startup time of ``codemojex up`` with 50,000 open rooms versus 100.
 
 All rooms are on a plan, so each needs its limits after a restart of Valkey. One round is due before
 each start, and more become due one after the other until the limits are restored.

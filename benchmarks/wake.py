@@ -1,4 +1,4 @@
-"""How long a job takes from `enqueue` to the handler of a worker that waits for work."""
+"""Latency from `enqueue` to the handler of an idle worker."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _PAUSE_S = 0.01
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
-    """Beside dramatiq."""
+    """Compare with dramatiq."""
     runs = defaultdict(list)
     for _ in range(1 if is_quick else 5):
         for name in ("lanes", "dramatiq"):
@@ -23,7 +23,7 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
                 runs[name, key].append(result[key])
     for key in ("p50_ms", "p99_ms"):
         yield compare(
-            f"from handed in to run, {key[:3]}",
+            f"enqueue to handler, {key[:3]}",
             "ms",
             runs["lanes", key],
             "dramatiq",

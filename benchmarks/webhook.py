@@ -1,7 +1,7 @@
-"""Guesses that come by webhook: how many a second are admitted, and how many are scored.
+"""Webhook throughput: guesses accepted and scored per second.
 
-A bot, a worker, Valkey and PostgreSQL run as operators run them, and sync their writes to disk. The
-fake Telegram posts as many updates at once as the real one.
+The bot, a worker, Valkey and PostgreSQL run as in production, with fsync. The fake Telegram sends
+as many concurrent requests as the real one.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ Updates = Sequence[dict[str, Any]]
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
-    """Guesses a second, and what a post costs the bot beside what the library takes to read one."""
+    """Measure throughput, and compare a request's cost with the library's parsing time."""
     with open_installation() as installation:
         runs = uvloop.run(_play(installation, *((1, 4_000) if is_quick else (5, 20_000))))
     yield Figure(
@@ -59,7 +59,7 @@ async def _play(installation: Installation, runs: int, size: int) -> dict[str, l
         await asyncio.to_thread(installation.start, "bot")
         load = await _Load.prepare(telegram, Database(installation.database_url))
         bot = installation.processes["bot"].pid
-        await load.post(load.guess(_CHATS * _PLAYERS))  # from now on all players are known
+        await load.post(load.guess(_CHATS * _PLAYERS))  # warm-up: creates the players
         for _ in range(runs):
             updates = load.guess(size)
             results["parse_us"].append(_parse_us(updates[:2_000]))
@@ -81,7 +81,7 @@ async def _play(installation: Installation, runs: int, size: int) -> dict[str, l
 
 
 class _Load:
-    """Players who guess by turns, and are never right."""
+    """Players who take turns to send wrong guesses."""
 
     def __init__(self, telegram: FakeTelegram, database: Database, wrong: dict[Chat, str]) -> None:
         self._telegram = telegram
@@ -109,11 +109,12 @@ class _Load:
         return cls(telegram, database, wrong)
 
     def guess(self, count: int) -> Updates:
-        """What Telegram has to post."""
+        """Build the guesses for Telegram to post."""
         updates = []
         chats = list(self._wrong)
         for number in range(self._sent, self._sent + count):
-            chat, player = chats[number % _CHATS], self._players[number // _CHATS % _PLAYERS]
+            chat = chats[number % _CHATS]
+            player = self._players[number // _CHATS % _PLAYERS]
             message = chat.create_message(player, self._wrong[chat])
             updates.append({"update_id": number, "message": message.to_dict()})
         self._sent += count
@@ -130,7 +131,7 @@ class _Load:
                 while True:
                     try:
                         status = await webhook.post(update)
-                    except (OSError, EOFError):  # it closed a connection that was idle, as it may
+                    except (OSError, EOFError):  # the bot may close idle connections
                         continue
                     assert status == 200, f"the bot answered {status}"
                     break
@@ -147,7 +148,7 @@ class _Load:
 
 
 def _parse_us(updates: Updates) -> float:
-    """What python-telegram-bot takes to make its objects of an update."""
+    """Time how long python-telegram-bot takes to parse an update."""
     bot = Bot("1:none")
     began_s = time.process_time()
     for update in updates:

@@ -7,7 +7,7 @@ import pytest
 from engine.retries import retry_forever
 
 
-async def test_retries_outlast_the_range_of_floats_and_end_at_another_error() -> None:
+async def test_backoff_does_not_overflow_and_other_errors_are_not_retried() -> None:
     errors = [ValueError("a bug")] + [OSError("unavailable")] * 1_100
     no_waits = asyncio.Event()
     no_waits.set()

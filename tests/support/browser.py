@@ -39,7 +39,7 @@ async def open_browser() -> AsyncIterator[Browser]:
 
 
 def fill_screens(play: Callable[[Settings, str, asyncio.Event], Coroutine[Any, Any, None]]) -> None:
-    """Run ``play``, which takes pictures into ``SCREENS``, with an embedded Redis."""
+    """Run ``play``, which saves screenshots to ``SCREENS``, with an embedded Redis."""
     configure_logs("warning", "console")
     SCREENS.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory() as data_dir:
@@ -49,7 +49,7 @@ def fill_screens(play: Callable[[Settings, str, asyncio.Event], Coroutine[Any, A
 
 
 class Player:
-    """Somebody at a page, who taps and reads."""
+    """A player using the Mini App."""
 
     def __init__(self, page: Page) -> None:
         self.page = page
@@ -58,7 +58,7 @@ class Player:
 
     @classmethod
     async def open(cls, browser: Browser, address: str, **device: Any) -> Player:
-        """Open the page, on a phone unless the test says otherwise, and wait for the room."""
+        """Open the Mini App, on a phone screen by default, and wait for the room to load."""
         context: BrowserContext = await browser.new_context(**(PHONE | device))
         player = cls(await context.new_page())
         await player.page.goto(address)
@@ -66,12 +66,12 @@ class Player:
         return player
 
     async def tap(self, *keys: int) -> None:
-        """Tap emoji by the numbers of their keys."""
+        """Tap emoji by button index."""
         for key in keys:
             await self.page.locator("#keys button").nth(key).tap()
 
     async def guess(self, *keys: int) -> str:
-        """Tap a guess and send it; answers what stands beside the slots."""
+        """Enter and submit a guess. Return the text shown next to the slots."""
         await self.tap(*keys)
         await self.page.locator("#guess").tap()
         score = self.page.locator("output", has_text="%")

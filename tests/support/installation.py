@@ -1,4 +1,4 @@
-"""Runs bots and workers on real servers, for floods, chaos and benchmarks."""
+"""Runs bots and workers on real servers, for load tests, chaos tests and benchmarks."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from bot.runtime.valkey import EmbeddedValkey
 from tests.support.servers.postgres import PostgresServer
 
 PORT: Final = 10_000 + os.getpid() % 20_000
-"""Differs between runs, and lies below the ports that the system gives to clients."""
+"""Varies between runs and stays below the ephemeral port range."""
 _START_S: Final = 60
 
 

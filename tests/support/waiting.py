@@ -1,4 +1,4 @@
-"""Waiting for a condition: the only way a test waits."""
+"""Tests wait for conditions instead of sleeping."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def wait_until(
 async def wait_until(
     predicate: Callable[[], Any], description: str, timeout_ms: int = 10_000, poll_ms: int = 2
 ) -> Any:
-    """Call ``predicate`` until its answer is true, and return that answer.
+    """Call ``predicate`` until it returns a truthy value, and return that value.
 
     ``predicate`` may be a coroutine function. After ``timeout_ms`` the test fails with
     ``description``.

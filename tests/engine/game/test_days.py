@@ -29,7 +29,7 @@ def test_each_day_has_each_hour_once(time_zone: str, hour: int, first: str, chan
     assert _read_ms(changes) in begins_ms
 
 
-def test_a_time_is_on_another_day_elsewhere() -> None:
+def test_day_depends_on_the_time_zone() -> None:
     noon_ms = 20_000 * DAY_MS + DAY_MS // 2
     assert day_of(noon_ms) == 20_000
     assert local_day_of(noon_ms, "Pacific/Kiritimati") == 20_001

@@ -51,7 +51,7 @@ def test_the_seal_is_the_hash_of_the_codes_and_the_nonce() -> None:
 
 
 @pytest.mark.parametrize("size", SIZES.values(), ids=str)
-def test_a_secret_is_different_emoji_of_its_keyboard(size: Size) -> None:
+def test_secret_has_distinct_emoji_from_its_keyboard(size: Size) -> None:
     drawn = draw(THEMES["fruits"], size, random.Random(7))
     assert len(set(drawn.keyboard)) == size.emoji
     assert len(set(drawn.secret)) == size.places

@@ -20,7 +20,7 @@ from engine.game.streaks import Streaks, measure_streaks
         ("xx--xx-xx", 4, 4),  # a new streak may miss a day again
     ],
 )
-def test_a_streak_bears_one_missed_day_in_any_seven(days: str, current: int, best: int) -> None:
+def test_streak_allows_one_missed_day_in_seven(days: str, current: int, best: int) -> None:
     solved = [20_000 + day for day, sign in enumerate(days) if sign == "x"]
     today = 20_000 + len(days) - 1
     assert measure_streaks(solved, today) == Streaks(current, best)

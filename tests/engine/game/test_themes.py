@@ -1,4 +1,4 @@
-"""What a theme must be, so that every client draws it and every guess reads one way only."""
+"""Theme emoji must render on every client and parse unambiguously."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _REFUSED = regex.compile(
 
 
 @pytest.mark.parametrize("theme", THEMES.values(), ids=lambda theme: theme.name)
-def test_every_client_draws_the_emoji_of_a_theme_and_reads_them_one_way(theme: Theme) -> None:
+def test_theme_emoji_are_portable_and_unambiguous(theme: Theme) -> None:
     check(theme.id, kind=EMOJI_SET)
     assert len(theme.emoji) >= max(size.emoji for size in SIZES.values())
     for each in theme.emoji:
@@ -35,6 +35,6 @@ def test_every_client_draws_the_emoji_of_a_theme_and_reads_them_one_way(theme: T
     ]
 
 
-def test_a_code_is_for_ever() -> None:
+def test_emoji_codes_never_change() -> None:
     fruits = THEMES["fruits"]
     assert fruits.emoji_of(("0000", "0b00", "1700")) == ("🍎", "🥝", "🌰")

@@ -13,13 +13,13 @@ from tests.support.room import Room
 
 @pytest.fixture(params=["postgres"])
 def migrated_database_url(migrated_database_url: str) -> str:
-    """PostgreSQL alone, which has the locks. Tests of chats and pages use SQLite."""
+    """Use only PostgreSQL, to exercise its locks. Chat and Mini App tests use SQLite."""
     return migrated_database_url
 
 
 @pytest.fixture
 async def services(redis_url: str, migrated_database_url: str) -> AsyncIterator[Services]:
-    """Services on an empty server and database. Rounds are drawn the same each time."""
+    """Services on an empty server and database. Rounds use a fixed random seed."""
     async with open_services(
         load_settings(), redis_url, migrated_database_url, rng_for=random.Random
     ) as opened:
@@ -34,7 +34,8 @@ def room(services: Services) -> Room:
 @pytest.fixture
 def pass_time(services: Services, monkeypatch: pytest.MonkeyPatch) -> Callable[[int], None]:
     """Move this process's clock forward by some ms."""
-    now_ms, passed_ms = services.clock.now_ms, 0
+    now_ms = services.clock.now_ms
+    passed_ms = 0
 
     def pass_(ms: int) -> None:
         nonlocal passed_ms

@@ -13,7 +13,7 @@ from migrations.run import check_schema, open_transaction, upgrade
 from migrations.schema import WrongSchemaError
 
 
-async def test_migrations_make_the_tables_that_the_program_uses(database_url: str) -> None:
+async def test_migrations_match_the_table_definitions(database_url: str) -> None:
     first, second = Database(database_url), Database(database_url)
     with pytest.raises(WrongSchemaError, match="codemojex migrate"):
         await check_schema(first)
@@ -36,7 +36,7 @@ async def test_migrations_make_the_tables_that_the_program_uses(database_url: st
     await second.close()
 
 
-async def test_a_database_of_another_version_is_named_and_left_alone(database_url: str) -> None:
+async def test_schema_version_mismatch_is_reported_and_changes_nothing(database_url: str) -> None:
     database = Database(database_url)
     async with database.transaction() as sql:
         await sql.execute(text("CREATE TABLE alembic_version (version_num VARCHAR(32) NOT NULL)"))
@@ -50,7 +50,7 @@ async def test_a_database_of_another_version_is_named_and_left_alone(database_ur
 @pytest.mark.parametrize(
     "address", ["mysql://ana:secret@host/name", "secret", "postgresql://ana:secret@host:port/name"]
 )
-def test_an_address_that_cannot_be_used_is_refused_without_showing_it(address: str) -> None:
+def test_invalid_url_is_rejected_without_leaking_it(address: str) -> None:
     with pytest.raises(ValueError, match="write it as") as refused:
         parse_database_url(address)
     assert "secret" not in str(refused.value)

@@ -13,7 +13,7 @@ async def _write(database: Database) -> None:
 
 
 @pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
-async def test_a_writer_that_waits_for_another_process_stops_no_task(
+async def test_writer_waiting_for_another_process_does_not_block_the_event_loop(
     migrated_database_url: str,
 ) -> None:
     ours = Database(migrated_database_url)

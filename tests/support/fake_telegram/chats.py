@@ -1,4 +1,4 @@
-"""People in chats: what they write and press, and what the bot has shown them."""
+"""Users, chats and messages of the fake Telegram."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ ChatKind = Literal["private", "group", "supergroup", "channel"]
 Status = Literal["creator", "administrator", "member", "restricted", "left", "kicked"]
 
 ids: Final = itertools.count(int(time.time()) % 1_000_000 * 10_000)
-"""Numbers of accounts, chats and updates. A second run on the same data goes on with new ones."""
+"""Account, chat and update IDs. A second run on the same data gets new IDs."""
 
 _RIGHTS: Final = (
     "manage_chat delete_messages manage_video_chats restrict_members promote_members change_info "
@@ -38,7 +38,7 @@ def unix_ms() -> int:
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """An account."""
+    """A Telegram account."""
 
     id: int
     first_name: str
@@ -48,7 +48,7 @@ class User:
     language_code: str = ""
 
     def to_dict(self) -> Json:
-        """In the Bot API's words."""
+        """Serialize as a Bot API ``User``."""
         fields: Json = {"id": self.id, "is_bot": self.is_bot, "first_name": self.first_name}
         if self.last_name:
             fields["last_name"] = self.last_name
@@ -60,24 +60,24 @@ class User:
 
 
 ANONYMOUS_ADMIN: Final = User(1087968824, "Group", username="GroupAnonymousBot", is_bot=True)
-"""Sends for admins who hide behind their group."""
+"""The sender of messages from anonymous admins."""
 CHANNEL: Final = User(136817688, "Channel", username="Channel_Bot", is_bot=True)
-"""Sends for people who write as their channel."""
+"""The sender of messages posted on behalf of a channel."""
 AUTO_FORWARD: Final = User(777000, "Telegram")
-"""Forwards a channel's posts into the group that belongs to it."""
+"""Forwards a channel's posts to its discussion group."""
 _SOME_CHANNEL: Final = {"id": -1001000000001, "type": "channel", "title": "News"}
 
 
 @dataclass(slots=True)
 class Member:
-    """A member of a chat. The bot can ask Telegram about members that it has seen lately."""
+    """A chat member. The bot can look up members that it has seen recently."""
 
     user: User
     status: Status = "member"
     is_seen: bool = False
 
     def to_dict(self) -> Json:
-        """In the Bot API's words."""
+        """Serialize as a Bot API ``ChatMember``."""
         fields: Json = {"status": self.status, "user": self.user.to_dict()}
         if self.status == "creator":
             fields["is_anonymous"] = False
@@ -102,14 +102,14 @@ class Message:
     text: str = ""
     entities: list[Json] = field(default_factory=list)
     topic: int = 0
-    """0: the chat itself, which a forum calls General."""
+    """0 means no topic, or General in a forum."""
     reply_to: Message | None = field(default=None, repr=False)
     receiver: User | None = None
-    """The only one, beside the sender, who sees the message. Bots call it by ``ephemeral_id``."""
+    """The recipient of an ephemeral message. Bots refer to the message by ``ephemeral_id``."""
     ephemeral_id: int = 0
     keyboard: list[list[Json]] = field(default_factory=list)
     html: str = ""
-    """The text of a bot's message as the bot wrote it."""
+    """The raw text that the bot sent."""
     extra: Json = field(default_factory=dict)
     """More fields of the Bot API's ``Message``."""
     sent_ms: int = field(default_factory=unix_ms)
@@ -117,22 +117,22 @@ class Message:
     is_deleted: bool = False
     is_silent: bool = False
     update: Json = field(default_factory=dict, repr=False)
-    """The newest update about it, if the bot got any."""
+    """The latest update for this message, if the bot received one."""
 
     @property
     def labels(self) -> list[str]:
-        """What is written on its buttons."""
+        """The button labels."""
         return [button["text"] for row in self.keyboard for button in row]
 
     @property
     def thread_id(self) -> int:
-        """Its topic. Outside of topics it is the first message of a chain of replies."""
+        """The topic ID or, outside topics, the ID of the first message in the reply chain."""
         if self.topic or self.reply_to is None or self.chat.kind != "supergroup":
             return self.topic
         return self.reply_to.thread_id or self.reply_to.id
 
     def to_dict(self, *, with_reply: bool = True) -> Json:
-        """In the Bot API's words."""
+        """Serialize as a Bot API ``Message``."""
         fields: Json = {
             "message_id": self.id,
             "date": self.sent_ms // 1_000,
@@ -164,7 +164,7 @@ class Message:
 
 @dataclass(frozen=True, slots=True)
 class SentText:
-    """One text that the bot made a chat show, with a new message or by an edit."""
+    """The text of a message that the bot sent or edited."""
 
     message: Message
     text: str
@@ -174,7 +174,7 @@ class SentText:
 
 @dataclass(slots=True, eq=False)
 class Press:
-    """Somebody pressed a button; ``answer`` will be the text that the bot shows them.
+    """A callback query. ``answer`` resolves to the text of the toast.
 
     ``url`` is the link that the bot opens instead of a text.
     """
@@ -190,16 +190,16 @@ class Press:
 
 
 class Chat:
-    """A chat, and what people do in it; made by `FakeTelegram`.
+    """A chat and its users' actions. Created by `FakeTelegram`.
 
     Attributes:
-        members: by the user's id, the bot too. Whoever writes becomes one.
-        topics: of a forum; take one out to delete it.
-        closed_topics: those in which only admins can write; 0 is General.
-        messages: by id.
-        ephemeral_messages: those that one member and the bot see, by the id for that.
-        sent: every text that the bot made the chat show, in order.
-        successor: the supergroup that this group became.
+        members: by account ID, including the bot. Senders join automatically.
+        topics: the forum's topics. Remove an entry to delete the topic.
+        closed_topics: topics where only admins can post; 0 is General.
+        messages: by message ID.
+        ephemeral_messages: messages visible to one member and the bot, by ephemeral ID.
+        sent: every text that the bot sent or edited, in order.
+        successor: the supergroup that this group migrated to.
     """
 
     def __init__(
@@ -224,7 +224,7 @@ class Chat:
         self.ephemeral_messages: dict[int, Message] = {}
         self.sent: list[SentText] = []
         self.successor: Chat | None = None
-        # A supergroup numbers its messages itself. Private chats and small groups share numbers.
+        # Supergroups have their own message IDs. Private chats and basic groups share theirs.
         self._message_ids = telegram.shared_message_ids
         if kind in {"supergroup", "channel"}:
             # A range of its own, so that a reply in the wrong chat is noticed.
@@ -237,7 +237,7 @@ class Chat:
     def create_message(
         self, sender: User | None, text: str = "", entities: Sequence[Json] = ()
     ) -> Message:
-        """A new message, of which the bot gets no update."""
+        """Create a message without sending an update to the bot."""
         message = Message(next(self._message_ids), self, sender, text, list(entities))
         self.messages[message.id] = message
         return message
@@ -254,11 +254,13 @@ class Chat:
     async def send(
         self, sender: User, text: str, *, topic: int = 0, reply_to: Message | None = None
     ) -> Message:
-        """Write a message."""
+        """Send a message as a user."""
         message = self.create_message(sender, text, find_commands(text))
-        message.topic, message.reply_to = topic, reply_to
+        message.topic = topic
+        message.reply_to = reply_to
         if self.kind == "channel":
-            message.sender, message.extra = None, {"sender_chat": self.fields}
+            message.sender = None
+            message.extra = {"sender_chat": self.fields}
             return await self._notify_bot(message, "channel_post")
         if sender is ANONYMOUS_ADMIN:
             message.extra = {"sender_chat": self.fields}
@@ -272,7 +274,7 @@ class Chat:
         return await self._notify_bot(message)
 
     async def send_privately(self, sender: User, command: str) -> Message:
-        """Write a command that only the bot sees. Apps do so soon after the bot declared it."""
+        """Send an ephemeral command, as clients do once the bot has declared it."""
         name = command.removeprefix("/").partition("@")[0]
         assert name in self.telegram.private_commands, f"{command} is seen by everybody"
         entities = find_commands(command)
@@ -280,7 +282,7 @@ class Chat:
         return await self._notify_bot(message)
 
     async def summon_bot(self, user: User) -> Message:
-        """Write the bot's name in a chat that it isn't in. There it can post one answer."""
+        """Mention the bot in a chat that it hasn't joined. It can answer once."""
         del self.members[self.telegram.bot.id]
         message = self.create_message(user, f"@{self.telegram.bot.username}")
         if self.telegram.supports_guests:
@@ -293,16 +295,19 @@ class Chat:
     async def send_service(self, sender: User, fields: Json, *, topic: int = 0) -> Message:
         """Write a service message about ``sender``, such as ``{"new_chat_title": "Room"}``."""
         message = self.create_message(sender)
-        message.extra, message.topic = fields, topic
+        message.extra = fields
+        message.topic = topic
         return await self._notify_bot(message)
 
     async def edit(self, message: Message, text: str) -> None:
-        """Write something else in place of a message."""
-        message.text, message.entities, message.edited_ms = text, find_commands(text), unix_ms()
+        """Replace a message's text."""
+        message.text = text
+        message.entities = find_commands(text)
+        message.edited_ms = unix_ms()
         await self._notify_bot(message, "edited_message")
 
     def list_comments(self, post: Message) -> list[Message]:
-        """What people see who read the comments of a channel's post: only replies in its thread."""
+        """Return the comments on a channel post, which are the replies in its thread."""
         return [
             message
             for message in self.messages.values()
@@ -324,10 +329,10 @@ class Chat:
         is_old: bool = False,
         has_message: bool = True,
     ) -> Press:
-        """Press a button by its label, or a former button by its data.
+        """Press a button by its label, or a removed button by its callback data.
 
-        ``is_expired``: Telegram takes no answer any more. ``is_old``: the message is some days old,
-        so Telegram sends hardly anything of it, and nothing at all without ``has_message``.
+        With ``is_expired``, the query can no longer be answered. With ``is_old``, the query has
+        only a stub of the message. Without ``has_message``, it has no message at all.
         """
         if not data:
             found = [
@@ -373,7 +378,7 @@ class Chat:
     async def set_status(self, user: User, status: Status) -> None:
         """Change the status of a user or the bot, such as ``administrator`` or ``kicked``.
 
-        In a private chat, whose person blocks the bot, that is ``kicked``, too.
+        In a private chat, ``kicked`` means that the user blocked the bot.
         """
         old = self.members.get(user.id) or Member(user, "left")
         self.members[user.id] = Member(user, status, old.is_seen)
@@ -405,7 +410,7 @@ class Chat:
         return successor
 
     async def wait_for(self, text: str, times: int = 1, timeout_ms: int = 10_000) -> Message:
-        """Wait until ``text`` was part of so many messages, and return the newest of them."""
+        """Wait until enough messages have contained ``text``, and return the newest."""
         deadline_s = time.monotonic() + timeout_ms / 1_000
         while len(found := [sent.message for sent in self.sent if text in sent.text]) < times:
             if time.monotonic() > deadline_s:

@@ -1,4 +1,4 @@
-"""A fake with Ana's and Ben's room, and the library that the product calls Telegram with."""
+"""Fixtures: a fake Telegram, a room with Ana and Ben, and a Bot API client."""
 
 from __future__ import annotations
 

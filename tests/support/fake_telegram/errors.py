@@ -1,4 +1,4 @@
-"""What the Bot API answers where it doesn't do what it is asked."""
+"""Bot API error responses."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Any
 
 
 class ApiError(Exception):
-    """A refusal in Telegram's words. Parameters such as ``retry_after`` are for programs."""
+    """An error with Telegram's description and parameters such as ``retry_after``."""
 
     def __init__(self, status: int, description: str, **parameters: Any) -> None:
         super().__init__(description)
@@ -15,5 +15,5 @@ class ApiError(Exception):
 
 
 def bad_request(description: str, **parameters: Any) -> ApiError:
-    """400, by far the most frequent one."""
+    """Build an HTTP 400 error."""
     return ApiError(400, f"Bad Request: {description}", **parameters)

@@ -1,4 +1,4 @@
-"""What a test wants to go wrong with calls of the bot."""
+"""Fault injection for Bot API calls."""
 
 from __future__ import annotations
 
@@ -9,20 +9,20 @@ from tests.support.fake_telegram.chats import Chat
 
 @dataclass(slots=True, eq=False)
 class Fault:
-    """Strikes the next matching calls. Without a ``status`` only their answers go wrong.
+    """A fault for the next matching calls. Without ``status``, only the response is affected.
 
     Attributes:
-        method: of which method, such as ``sendMessage``; empty: of all.
-        chat: about which chat; None: about all.
-        times: how many calls.
-        status: refuse the call with this status.
-        description: what the refusal says.
-        retry_after_s: of a 429; it then holds for the chat.
-        body: answer this instead of what a Bot API answers, such as the HTML of a gateway.
-        delay_ms: answer so much later; an hour is as good as never.
-        drip_ms: pause so long after each byte of the answer.
-        drops: reset the connection instead of answering.
-        date: the Date header of the answer.
+        method: the method to match, such as ``sendMessage``. Empty matches all.
+        chat: the chat to match. None matches all.
+        times: the number of calls to affect.
+        status: reject the call with this HTTP status.
+        description: the error description.
+        retry_after_s: how long a 429 blocks the chat.
+        body: a replacement response body, such as a gateway's HTML.
+        delay_ms: the delay before the response.
+        drip_ms: the delay after each byte of the response.
+        drops: reset the connection instead of responding.
+        date: the response's Date header.
     """
 
     method: str = ""

@@ -1,4 +1,4 @@
-"""The part of HTTP that bots and Telegram use: lasting connections, bodies of known length."""
+"""Minimal HTTP: keep-alive connections and bodies with a Content-Length."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""How many messages and edits Telegram bears, and what a 429 means for the calls after it."""
+"""Telegram's rate limits for messages and edits.
+
+https://core.telegram.org/bots/faq#my-bot-is-hitting-limits-how-do-i-avoid-this
+"""
 
 from __future__ import annotations
 
@@ -11,20 +14,20 @@ from tests.support.fake_telegram.chats import Chat
 from tests.support.fake_telegram.errors import ApiError
 
 _GROUP_LIMIT: Final = (20, 60_000)
-"""Calls in any 60 seconds, wherever they begin."""
+"""Calls per sliding window of 60 seconds."""
 _PRIVATE_LIMIT: Final = (3, 2_800)
-"""One a second, and short bursts. The network may move calls together by 200 ms."""
+"""One call per second with short bursts, allowing for 200 ms of network jitter."""
 _TOTAL_LIMIT: Final = (30, 1_000)
 _IN_FLIGHT_MS: Final = 50
-"""Calls so soon after a refusal were on their way when it was answered."""
+"""Grace period for calls that were already in flight when a 429 was sent."""
 
 
 class RateLimits:
-    """Counts the visible calls of a bot. A refusal is a problem: a bot must know the limits.
+    """Enforces rate limits and records each violation.
 
     Args:
-        problems: gets a line for each call that should not have been made.
-        is_unlimited: bear everything, and refuse only during a 429 that a test asked for.
+        problems: receives one line per violation.
+        is_unlimited: enforce only the 429s that a test injects.
     """
 
     def __init__(self, problems: list[str], *, is_unlimited: bool) -> None:
@@ -34,7 +37,7 @@ class RateLimits:
         self._holds: dict[int, tuple[int, int]] = {}
 
     def refuse(self, chat_id: int, retry_after_s: int) -> ApiError:
-        """A 429 to be answered, which holds for all visible calls to the chat."""
+        """Return a 429 error, and block messages and edits in the chat until it expires."""
         now_ms = time.monotonic_ns() // 1_000_000
         self._holds[chat_id] = now_ms, now_ms + retry_after_s * 1_000
         return _too_many_requests(retry_after_s)
@@ -43,7 +46,7 @@ class RateLimits:
         """Count a message or an edit.
 
         Raises:
-            ApiError: it is one too many, or comes before an earlier 429 is over.
+            ApiError: the call exceeds a limit, or an earlier 429 has not expired.
         """
         now_ms = time.monotonic_ns() // 1_000_000
         began_ms, until_ms = self._holds.get(chat.id, (0, 0))

@@ -1,4 +1,4 @@
-"""The methods of the Bot API that the product uses, with what Telegram refuses."""
+"""The Bot API methods that the bot uses, with Telegram's validation."""
 
 from __future__ import annotations
 
@@ -34,18 +34,18 @@ _AS_JSON: Final = frozenset(
         "scope",
     }
 )
-"""Parameters that are JSON inside of a form."""
+"""Form parameters that are JSON-encoded."""
 _START: Final = r"\?start=[A-Za-z0-9_-]{1,64}"
 _NEW_METHODS: Final = frozenset({"answerGuestQuery", "setMySettings"})
 _GENERAL: Final = 1
-"""The id of a forum's General, which Telegram writes on messages but takes in no call."""
+"""The ID of a forum's General topic. It appears in messages but is rejected in calls."""
 _IN_FLIGHT_S: Final = 0.05
 _ANSWERABLE_MS: Final = 15_000
 _DELETABLE_MS: Final = 48 * 3_600_000
 
 
 class Methods:
-    """Carries out calls. Each method takes the parameters of a call, and returns its result."""
+    """Handles calls. Each method takes the parameters of a call, and returns its result."""
 
     def __init__(self, telegram: FakeTelegram) -> None:
         self._telegram = telegram
@@ -72,14 +72,14 @@ class Methods:
         }
 
     def find(self, name: str) -> str:
-        """The name of a method as it is documented. Telegram takes it in any case."""
+        """Return a method's canonical name. Method names are case-insensitive."""
         return next((method for method in self._methods if method.lower() == name.lower()), name)
 
     async def call(self, name: str, parameters: Json) -> Any:
         """Call a method.
 
         Raises:
-            ApiError: Telegram would refuse that.
+            ApiError: Telegram would reject the call.
         """
         if self._telegram.is_old and name in _NEW_METHODS:
             raise ApiError(404, "Not Found: method not found")
@@ -92,8 +92,8 @@ class Methods:
                 parameters[parameter] = json.loads(parameters[parameter])
         return await method(parameters)
 
-    async def _carry_out_response(self, body: bytes) -> None:
-        """Call the method in the response to a post, if any. The bot never learns the result."""
+    async def _handle_webhook_response(self, body: bytes) -> None:
+        """Call the method in a webhook response, if any. The bot never learns the result."""
         parameters = json.loads(body)
         if "method" not in parameters:
             return
@@ -127,7 +127,7 @@ class Methods:
 
     async def _set_webhook(self, parameters: Json) -> bool:
         updates = self._telegram.updates
-        if not str(parameters.get("url", "")).startswith("http://"):  # Telegram's own wants https
+        if not str(parameters.get("url", "")).startswith("http://"):  # the real API requires HTTPS
             raise bad_request("bad webhook: the fake posts to http:// alone")
         if "allowed_updates" in parameters:
             updates.allow(parameters["allowed_updates"])
@@ -137,7 +137,7 @@ class Methods:
             int(parameters.get("max_connections", 40)),
             self._telegram.webhook_timeout_ms,
             acknowledge=updates.acknowledge,
-            carry_out=self._carry_out_response,
+            handle_response=self._handle_webhook_response,
         )
         await updates.set_webhook(webhook)
         return True
@@ -235,8 +235,10 @@ class Methods:
         reply_to = self._read_reply(parameters, chat, topic)
         self._telegram.limits.count(chat)
         message = chat.create_message(self._telegram.bot, text, entities)
-        message.html, message.keyboard = parameters["text"], keyboard
-        message.topic, message.reply_to = topic, reply_to
+        message.html = parameters["text"]
+        message.keyboard = keyboard
+        message.topic = topic
+        message.reply_to = reply_to
         message.is_silent = bool(parameters.get("disable_notification"))
         chat.sent.append(SentText(message, text, message.sent_ms, is_edit=False))
         return message.to_dict()
@@ -244,7 +246,7 @@ class Methods:
     def _send_ephemeral_message(
         self, parameters: Json, chat: Chat, text: str, entities: list[Json]
     ) -> Json:
-        """Answer an ephemeral message of a member. Telegram takes one for 15 seconds."""
+        """Reply to an ephemeral message. Telegram allows this for 15 seconds."""
         receiver = parameters["ephemeral_message_parameters"]["receiver_user_id"]
         answered = chat.ephemeral_messages.get(
             parameters["reply_parameters"]["ephemeral_message_id"]
@@ -270,8 +272,11 @@ class Methods:
                 "exactly the same as a current content and reply markup of the message"
             )
         self._telegram.limits.count(chat)
-        message.text, message.entities, message.keyboard = text, entities, keyboard
-        message.html, message.edited_ms = parameters["text"], unix_ms()
+        message.text = text
+        message.entities = entities
+        message.keyboard = keyboard
+        message.html = parameters["text"]
+        message.edited_ms = unix_ms()
         chat.sent.append(SentText(message, text, message.edited_ms, is_edit=True))
         return message.to_dict()
 
@@ -317,7 +322,7 @@ class Methods:
         return {"id": f"prepared-{number}", "expiration_date": unix_ms() // 1_000 + 600}
 
     async def _answer_guest_query(self, parameters: Json) -> Json:
-        """Post an answer that the bot can't edit by its number, as it isn't in the chat."""
+        """Post an answer that the bot can't edit by message ID, as it isn't in the chat."""
         chat = self._telegram.guest_queries.pop(parameters["guest_query_id"], None)
         if chat is None:
             raise bad_request(
@@ -335,7 +340,7 @@ class Methods:
         return {"inline_message_id": str(message.id)}
 
     def _problem(self, problem: str, description: str) -> ApiError:
-        """Note what a bot must not do, and refuse it."""
+        """Record a violation and reject the call."""
         self._telegram.problems.append(problem)
         return bad_request(description)
 
@@ -360,7 +365,7 @@ class Methods:
         return chat
 
     def _find_message(self, parameters: Json, chat: Chat, purpose: str) -> Message:
-        """The bot's own message that it wants to edit or to delete."""
+        """Find the bot's own message for an edit or deletion."""
         message = chat.messages.get(int(parameters["message_id"]))
         if message is None or message.is_deleted:
             raise bad_request(f"message to {purpose} not found")
@@ -369,7 +374,8 @@ class Methods:
         return message
 
     def _read_text(self, parameters: Json) -> tuple[str, list[Json]]:
-        text, entities = parameters["text"], parameters.get("entities", [])
+        text = parameters["text"]
+        entities = parameters.get("entities", [])
         if parameters.get("parse_mode"):
             try:
                 text, entities = parse_html(text)

@@ -1,4 +1,4 @@
-"""The Bot API over HTTP, with the faults that a test wants."""
+"""The Bot API's HTTP server, with fault injection."""
 
 from __future__ import annotations
 
@@ -23,23 +23,19 @@ _RESET: Final = struct.pack("ii", 1, 0)
 
 
 class Server:
-    """Answers at a port of the loopback.
-
-    Args:
-        telegram: what is served, to whoever has its token.
-    """
+    """Serves ``telegram`` on loopback to clients that have its token."""
 
     def __init__(self, telegram: FakeTelegram) -> None:
         self._telegram = telegram
         self._connections: set[asyncio.Task[None]] = set()
 
     async def start(self, port: int) -> int:
-        """Take connections, and return the port."""
+        """Start listening and return the port."""
         self._listener = await asyncio.start_server(self._serve, "127.0.0.1", port)
         return int(self._listener.sockets[0].getsockname()[1])
 
     async def close(self) -> None:
-        """End all connections."""
+        """Close all connections."""
         self._listener.close()
         for connection in self._connections:
             connection.cancel()

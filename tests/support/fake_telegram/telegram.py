@@ -1,4 +1,4 @@
-"""The fake as a whole: a bot's account, its chats, and what a test asks about both."""
+"""The fake's entry point: a bot account, its chats, and assertions."""
 
 from __future__ import annotations
 
@@ -17,33 +17,33 @@ from tests.support.fake_telegram.updates import UpdateQueue
 
 _TOKEN: Final = "4242:FAKE-token-that-opens-nothing-at-all-00"  # noqa: S105 - of this fake alone
 _FIRST_USER: Final = 6_000_000_000
-"""Accounts and chats have more than 32 bits, as Telegram's newer ones do."""
+"""Account and chat IDs exceed 32 bits, like Telegram's newer IDs."""
 _FIRST_GROUP: Final = -4_000_000_000
 _FIRST_SUPERGROUP: Final = -1_002_000_000_000
 
 
 class FakeTelegram:
-    """Telegram for one bot, over HTTP while it is entered.
+    """An async context manager that serves the Bot API for one bot.
 
     Args:
-        port: of the loopback; 0: a free one.
-        reads_all: in groups the bot gets every message; else only commands, and replies to it.
-        is_unlimited: bear any number of messages, for floods.
-        webhook_timeout_ms: how long a bot may take for a post.
+        port: a loopback port; 0 picks a free one.
+        reads_all: turn off privacy mode, in which the bot gets only commands and replies.
+        is_unlimited: turn off rate limits.
+        webhook_timeout_ms: the timeout of a webhook request.
 
     Attributes:
-        url, token: what the bot needs to know.
-        bot: its account.
-        is_old: a server of Bot API 9. It has none of the newer methods, and ignores newer fields.
-        supports_guests: whether people can call the bot in chats that it isn't in.
-        guest_queries: such calls that the bot hasn't answered, with the chat of each.
-        has_mini_app: whether @BotFather was told of its Mini App.
-        faults: what goes wrong next; a test appends to it.
-        problems: what the bot did that Telegram doesn't bear, a line each.
-        calls: the number of calls by method and status, as in ``calls["sendMessage", 200]``.
-        commands: what the bot's menu offers, by scope.
+        url, token: the bot's connection settings.
+        bot: the bot's account.
+        is_old: emulate Bot API 9, without newer methods and fields.
+        supports_guests: whether users can mention the bot in chats that it hasn't joined.
+        guest_queries: unanswered guest queries and their chats.
+        has_mini_app: whether a Mini App is registered with @BotFather.
+        faults: pending faults. Append to inject one.
+        problems: the bot's violations of Telegram's rules, one line each.
+        calls: counts by method and status, as in ``calls["sendMessage", 200]``.
+        commands: the bot's menu, by scope.
         private_commands: commands that only their sender and the bot see in a group.
-        updates: what the bot has not acknowledged yet.
+        updates: unacknowledged updates.
     """
 
     def __init__(
@@ -111,7 +111,7 @@ class FakeTelegram:
         )
 
     def group(self, title: str, owner: User, *members: User) -> Chat:
-        """A new small group with the bot in it, which may become a supergroup."""
+        """A new basic group with the bot in it, which may become a supergroup."""
         return self._create_chat(_FIRST_GROUP - next(ids), "group", title, owner, *members)
 
     def supergroup(self, title: str, owner: User, *members: User, is_forum: bool = False) -> Chat:

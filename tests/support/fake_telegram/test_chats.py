@@ -1,4 +1,4 @@
-"""What people do, what the bot shows them, and what Telegram refuses."""
+"""The fake's chats, validation and rate limits."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ async def test_a_bot_answers_a_message_and_a_press(
         ),
     ],
 )
-async def test_what_telegram_cannot_show_is_refused(
+async def test_invalid_messages_are_rejected(
     telegram: FakeTelegram,
     bot: Bot,
     room: Chat,
@@ -146,7 +146,7 @@ async def test_an_edit_that_changes_nothing_and_late_answers_are_refused(
         await bot.edit_message_text("y", room.id, sent.message_id)
 
 
-async def test_a_bot_that_was_kicked_or_blocked_may_find_out_once(
+async def test_one_call_after_a_kick_or_block_is_tolerated(
     telegram: FakeTelegram, bot: Bot, room: Chat, ana: User
 ) -> None:
     for chat, reason in (
@@ -188,7 +188,7 @@ async def test_a_group_becomes_a_supergroup(
     telegram.assert_clean()
 
 
-async def test_a_bot_knows_the_members_that_it_saw_lately_or_all_as_an_admin(
+async def test_bot_sees_only_recent_members_unless_it_is_an_admin(
     telegram: FakeTelegram, bot: Bot, room: Chat, ana: User, ben: User
 ) -> None:
     await room.send(ana, "here")
@@ -202,7 +202,7 @@ async def test_a_bot_knows_the_members_that_it_saw_lately_or_all_as_an_admin(
     assert (await bot.get_chat(room.id)).title == "Room"
 
 
-async def test_in_privacy_mode_a_bot_gets_commands_and_replies_alone() -> None:
+async def test_privacy_mode_delivers_only_commands_and_replies() -> None:
     async with (
         FakeTelegram(reads_all=False) as telegram,
         connect(telegram.url, telegram.token) as bot,
@@ -216,14 +216,14 @@ async def test_in_privacy_mode_a_bot_gets_commands_and_replies_alone() -> None:
         await room.send(ana, "yes", reply_to=room.messages[sent.message_id])
         messages = [update.message for update in await bot.get_updates() if update.message]
         assert [message.text for message in messages] == ["/yes", "/yes@codemojex_bot me", "yes"]
-        # A chain of replies is a thread, and no topic.
+        # A reply chain is a thread but not a topic.
         assert (messages[-1].message_thread_id, messages[-1].is_topic_message) == (
             sent.message_id,
             None,
         )
 
 
-async def test_a_group_bears_20_messages_and_edits_a_minute() -> None:
+async def test_group_allows_20_messages_and_edits_per_minute() -> None:
     async with FakeTelegram() as telegram, connect(telegram.url, telegram.token) as bot:
         room = telegram.supergroup("Room", telegram.user("Ana"))
         sent = await bot.send_message(room.id, "0")
@@ -235,7 +235,7 @@ async def test_a_group_bears_20_messages_and_edits_a_minute() -> None:
         assert telegram.problems == ["Room: over 20 calls in 60000 ms"]
 
 
-async def test_calls_fail_as_a_test_wants(telegram: FakeTelegram, bot: Bot, room: Chat) -> None:
+async def test_injected_faults_fail_calls(telegram: FakeTelegram, bot: Bot, room: Chat) -> None:
     faults = [
         (Fault("sendMessage", room, status=502, body=b"<h1>Bad Gateway</h1>"), NetworkError, 0),
         (Fault(status=400, description="Bad Request: CHAT_RESTRICTED"), BadRequest, 0),
@@ -254,5 +254,5 @@ async def test_calls_fail_as_a_test_wants(telegram: FakeTelegram, bot: Bot, room
         await bot.send_message(room.id, "it is over")
     telegram.faults.append(Fault(retry_after_s=1))
     for _ in range(2):
-        with pytest.raises(RetryAfter):  # the second because the first one holds
+        with pytest.raises(RetryAfter):  # the first 429 also blocks the second call
             await bot.send_message(room.id, "x")

@@ -21,7 +21,7 @@ def texts(updates: tuple[Update, ...]) -> list[str | None]:
     return [update.message.text for update in updates if update.message is not None]
 
 
-async def test_an_offset_acknowledges_what_is_before_it(
+async def test_offset_acknowledges_earlier_updates(
     telegram: FakeTelegram, bot: Bot, room: Chat, ana: User
 ) -> None:
     for number in range(120):
@@ -33,7 +33,7 @@ async def test_an_offset_acknowledges_what_is_before_it(
     assert len(telegram.updates) == 1
 
 
-async def test_a_poll_waits_and_a_second_one_ends_it(
+async def test_second_poll_interrupts_a_long_poll(
     telegram: FakeTelegram, bot: Bot, room: Chat, ana: User
 ) -> None:
     older = asyncio.create_task(bot.get_updates(timeout=20))
@@ -46,7 +46,7 @@ async def test_a_poll_waits_and_a_second_one_ends_it(
         assert texts(await newer) == ["at last"]
 
 
-async def test_only_the_kinds_that_the_bot_wants_are_offered(
+async def test_only_allowed_updates_are_delivered(
     bot: Bot, room: Chat, ana: User, ben: User
 ) -> None:
     await room.set_status(ben, "administrator")
@@ -96,7 +96,7 @@ async def receiver(bot: Bot) -> AsyncIterator[Receiver]:
     server.close()
 
 
-async def test_one_post_is_in_flight_a_chat_beside_presses_and_other_chats(
+async def test_each_chat_has_one_message_in_flight_without_blocking_presses(
     telegram: FakeTelegram, receiver: Receiver, room: Chat, ana: User
 ) -> None:
     other = telegram.supergroup("Other", ana)
@@ -112,7 +112,7 @@ async def test_one_post_is_in_flight_a_chat_beside_presses_and_other_chats(
     assert Counter(receiver.posts) == {("s-1", "Room"): 2, ("s-1", "Other"): 2, ("s-1", "press"): 1}
 
 
-async def test_what_is_not_answered_with_2xx_is_posted_again_in_order(
+async def test_failed_webhook_requests_are_retried_in_order(
     telegram: FakeTelegram, bot: Bot, receiver: Receiver, room: Chat, ana: User
 ) -> None:
     receiver.refusals = [503, 302, 500]
@@ -128,7 +128,7 @@ async def test_what_is_not_answered_with_2xx_is_posted_again_in_order(
         await bot.get_updates()
 
 
-async def test_a_post_that_is_not_answered_in_time_comes_again(
+async def test_webhook_request_is_retried_after_a_timeout(
     telegram: FakeTelegram, bot: Bot, receiver: Receiver, room: Chat, ana: User
 ) -> None:
     telegram.webhook_timeout_ms = 100

@@ -1,4 +1,4 @@
-"""Texts as Telegram reads them: its HTML, the entities in it, and lengths in UTF-16 units."""
+"""Telegram's text handling: HTML, entities and UTF-16 lengths."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _COMMAND: Final = re.compile(r"(?<!\S)/\w{1,64}(?:@\w{3,32})?", re.ASCII)
 
 
 class MarkupError(ValueError):
-    """Telegram would refuse the message for its HTML; the message is Telegram's."""
+    """Invalid HTML, with the error message that Telegram gives."""
 
 
 def utf16_length(text: str) -> int:
@@ -44,7 +44,7 @@ def utf16_length(text: str) -> int:
 
 
 def find_commands(text: str) -> list[Json]:
-    """The entities of the commands in what somebody typed."""
+    """Return the command entities in a user's message."""
     if "/" not in text:
         return []
     return [
@@ -58,7 +58,7 @@ def find_commands(text: str) -> list[Json]:
 
 
 def parse_html(source: str) -> tuple[str, list[Json]]:
-    """Read a text with ``parse_mode=HTML``; returns what people see, and its entities.
+    """Parse a ``parse_mode=HTML`` message. Return the plain text and its entities.
 
     Raises:
         MarkupError: an unknown tag, a stray ``<``, or tags that don't nest.
@@ -97,7 +97,7 @@ def parse_html(source: str) -> tuple[str, list[Json]]:
 
 
 def _read_details(name: str, token: re.Match[str]) -> Json:
-    """What the attributes of a start tag add to its entity."""
+    """Convert a start tag's attributes to entity fields."""
     attributes = {
         key.lower(): _unescape(value) for key, value in _ATTRIBUTE.findall(token["attributes"])
     }
@@ -116,7 +116,7 @@ def _read_details(name: str, token: re.Match[str]) -> Json:
 
 
 def _unescape(text: str) -> str:
-    """Telegram knows four names and all numbers; other references stay as they are."""
+    """Decode numeric references and the four named ones that Telegram supports."""
     return _REFERENCE.sub(lambda found: html.unescape(found[0]), text) if "&" in text else text
 
 

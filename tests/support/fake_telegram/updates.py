@@ -22,7 +22,7 @@ class UpdateQueue:
     """Unacknowledged updates in the order of their ids.
 
     Attributes:
-        next_id: the id of the next update; after an idle week Telegram goes on at any number.
+        next_id: the id of the next update; after an idle week Telegram picks a random one.
         webhook: where updates are posted to, if the bot wants that.
     """
 
@@ -41,7 +41,7 @@ class UpdateQueue:
         self._kinds = frozenset(kinds)
 
     async def add(self, kind: str, content: Json) -> Json:
-        """Offer an update, and return it; an empty one where the bot doesn't want its kind."""
+        """Queue and return an update. Return an empty one if its kind is not allowed."""
         if kind not in self._kinds if self._kinds else kind in _ONLY_ON_REQUEST:
             return {}
         update = {"update_id": self.next_id, kind: content}
@@ -51,15 +51,13 @@ class UpdateQueue:
             self.webhook.push(update)
         elif self._waiting_poll is not None and not self._waiting_poll.done():
             self._waiting_poll.set_result(None)
-        await asyncio.sleep(
-            0
-        )  # whoever sends thousands leaves a bot on the same event loop its turns
+        await asyncio.sleep(0)  # yield to a bot on the same event loop
         return update
 
     async def poll(self, offset: int, limit: int, timeout_ms: int) -> list[Json]:
         """Acknowledge the updates before ``offset``, and return or wait for the next ones.
 
-        A negative offset acknowledges all but so many from the end.
+        A negative offset counts from the end of the queue.
 
         Raises:
             ApiError: 409, as another poll began or a webhook was set.
@@ -79,7 +77,7 @@ class UpdateQueue:
         return list(islice(self._updates.values(), limit))
 
     def end_poll(self, reason: str) -> None:
-        """Answer 409 to a poll that waits."""
+        """Interrupt a pending long poll with a 409."""
         if self._waiting_poll is not None and not self._waiting_poll.done():
             self._waiting_poll.set_exception(ApiError(409, f"Conflict: {reason}"))
 

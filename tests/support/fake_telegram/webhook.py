@@ -1,7 +1,7 @@
 """Posts updates to the bot, as Telegram does.
 
 One post is in flight for the messages of a chat, and one for the presses of a player. An update
-that isn't answered with 2xx is posted again: at once, and then after growing pauses.
+that isn't answered with 2xx is posted again: first immediately, then with backoff.
 """
 
 from __future__ import annotations
@@ -17,22 +17,22 @@ from tests.support.fake_telegram.http_messages import read_http, to_json
 from tests.support.fake_telegram.text import Json
 
 _FIRST_PAUSE_S: Final = 0.02
-"""Telegram's pauses are longer, but tests have no time."""
+"""Shorter than Telegram's backoff, to keep tests fast."""
 _MAX_PAUSE_S: Final = 1.0
 
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class Webhook:
-    """One address that a bot has set.
+    """A webhook that the bot has registered.
 
     Args:
-        url: plain HTTP.
-        secret: proves to the bot who posts; empty: nothing does.
-        max_connections: most posts in flight.
-        timeout_ms: how long the bot may take for one.
-        acknowledge: called with each update that was answered with 2xx.
-        carry_out: called with the body of such an answer, if it has one.
+        url: a plain HTTP URL.
+        secret: the secret token, or empty for none.
+        max_connections: the maximum number of concurrent requests.
+        timeout_ms: the request timeout.
+        acknowledge: called with each update that got a 2xx response.
+        handle_response: called with the body of that response, if any.
     """
 
     def __init__(
@@ -43,7 +43,7 @@ class Webhook:
         timeout_ms: int,
         *,
         acknowledge: Callable[[Json], None],
-        carry_out: Callable[[bytes], Awaitable[None]],
+        handle_response: Callable[[bytes], Awaitable[None]],
     ) -> None:
         self.url = url
         self.last_error = ""
@@ -53,7 +53,7 @@ class Webhook:
         self._head = f"POST {self._address.path or '/'} HTTP/1.1\r\n{headers}Content-Length: "
         self._timeout_s = timeout_ms / 1_000
         self._acknowledge = acknowledge
-        self._carry_out = carry_out
+        self._handle_response = handle_response
         self._lines: dict[tuple[bool, int], deque[Json]] = {}
         self._tasks = {asyncio.create_task(self._abort_late_posts())}
         self._in_flight: dict[asyncio.StreamWriter, float] = {}
@@ -61,7 +61,7 @@ class Webhook:
         self._idle: list[Connection] = []
 
     def push(self, update: Json) -> None:
-        """Post ``update`` once those before it in its line are acknowledged."""
+        """Post ``update`` after the earlier updates in its queue are acknowledged."""
         _, (kind, content) = update.items()
         is_press = kind == "callback_query"
         line = is_press, content["from" if is_press else "chat"]["id"]
@@ -74,7 +74,7 @@ class Webhook:
         task.add_done_callback(self._tasks.discard)
 
     async def close(self) -> None:
-        """Post no more; whatever is in flight may have arrived, and is not acknowledged."""
+        """Stop posting. Updates in flight may have arrived but stay unacknowledged."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
@@ -83,10 +83,10 @@ class Webhook:
             writer.close()
 
     async def post(self, update: Json) -> int:
-        """Post an update now, whatever became of it before, and return the status of the answer.
+        """Post an update now, even if it was delivered before. Return the HTTP status.
 
         Raises:
-            OSError, EOFError: the bot is not there, or did not answer.
+            OSError, EOFError: the bot is unavailable or did not respond.
         """
         body = to_json(update).encode()
         async with self._free:
@@ -106,11 +106,11 @@ class Webhook:
                 self._idle.append((reader, writer))
         status = int(status_line.split()[1])
         if answer and 200 <= status < 300:
-            await self._carry_out(answer)
+            await self._handle_response(answer)
         return status
 
     async def _abort_late_posts(self) -> None:
-        """Watch all posts by one timer: a timer for each would be a fifth of their cost."""
+        """Use one timer for all requests: separate timers would be a fifth of their cost."""
         while True:
             await asyncio.sleep(self._timeout_s / 4)
             for writer, began_s in self._in_flight.items():

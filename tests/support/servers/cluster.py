@@ -31,7 +31,7 @@ _OPTIONS: Final = {
 
 
 class Cluster:
-    """Runs during a ``with``. Each primary has ``replicas``. A node is named by its port."""
+    """A context manager for a cluster with ``replicas`` per primary. Ports identify nodes."""
 
     def __init__(self, data_dir: Path, replicas: int = 0) -> None:
         self._data_dir = data_dir

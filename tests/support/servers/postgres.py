@@ -75,7 +75,7 @@ class PostgresServer:
 
     @property
     def pid(self) -> int | None:
-        """The server's first process, or None if it has ended."""
+        """The postmaster's PID, or None if it has exited."""
         if self._process is None or self._process.poll() is not None:
             return None
         return self._process.pid
@@ -113,7 +113,7 @@ class PostgresServer:
             )
 
     def kill(self) -> None:
-        """Kill the server's first process. Its other processes then end by themselves."""
+        """Kill the postmaster. Its children then exit on their own."""
         assert self._process is not None
         self._process.kill()
         self._process.wait()
@@ -129,7 +129,7 @@ class PostgresServer:
         self.execute(f"DROP DATABASE {name} WITH (FORCE)")
 
     def url(self, name: str) -> str:
-        """Return the address of a database, as an operator writes it."""
+        """Return a database URL in the format of the settings."""
         return f"postgresql://postgres@/{name}?host={self._home}"
 
     def execute(self, statement: str, database: str = "postgres") -> str:

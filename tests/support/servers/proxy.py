@@ -13,7 +13,7 @@ _RESET: Final = struct.pack("ii", 1, 0)
 
 
 class Link:
-    """A connection through the proxy. It drops bytes that may not pass."""
+    """A proxied connection. It drops bytes while stalled."""
 
     def __init__(self, client: asyncio.StreamWriter, *, is_stalled: bool) -> None:
         self.client = client
@@ -53,7 +53,7 @@ class Proxy:
     def cut(self) -> None:
         """Reset all open connections."""
         for link in self._links.values():
-            with contextlib.suppress(OSError):  # it just ended by itself
+            with contextlib.suppress(OSError):  # already closed
                 link.client.get_extra_info("socket").setsockopt(
                     socket.SOL_SOCKET, socket.SO_LINGER, _RESET
                 )

@@ -10,7 +10,7 @@ from engine.store.database import Database
 from tests.support.servers.postgres import PostgresServer
 
 
-async def test_a_killed_server_starts_again_though_one_of_its_processes_ends_late() -> None:
+async def test_killed_server_restarts_despite_a_lingering_child_process() -> None:
     with PostgresServer() as server:
         database = Database(server.url("postgres"))
         async with database.reading() as sql:

@@ -12,7 +12,7 @@ from redis.exceptions import TimeoutError as RedisTimeoutError
 from tests.support.servers.proxy import Proxy
 
 
-async def test_a_link_is_cut_refused_and_stalled(redis: Redis, redis_url: str) -> None:
+async def test_proxy_cuts_refuses_and_stalls_connections(redis: Redis, redis_url: str) -> None:
     async with (
         Proxy(Path(redis_url.removeprefix("unix://"))) as proxy,
         Redis(

@@ -23,7 +23,7 @@ from tests.system.chaos.playing import Chaos, Outcome
 
 
 def run(troubles: Sequence[str], seed: str, *, is_polling: bool) -> list[Outcome]:
-    """Play a round for each trouble on a new installation. Stop at the first breach."""
+    """Play one round per fault on a new installation. Stop at the first violation."""
 
     async def play(installation: Installation) -> list[Outcome]:
         outcomes: list[Outcome] = []
@@ -64,7 +64,8 @@ def main() -> int:
     options = parser.parse_args()
     configure_logs("error", "console")
     sys.stdout.write(f"seed {options.seed}\n")
-    kills, others = ["kill"] * -(-options.rounds // 2), max(1, options.rounds // 20)
+    kills = ["kill"] * -(-options.rounds // 2)
+    others = max(1, options.rounds // 20)
     outcomes = run(
         kills + ["stop", "cut", "cut", "twice"] * others, f"{options.seed} posts", is_polling=False
     )

@@ -64,7 +64,7 @@ class Drill:
         self._players = players
 
     async def play_through(self, trouble: Callable[[], None]) -> float:
-        """Cause trouble while all chats guess. Returns the longest wait in seconds.
+        """Inject a fault while all chats guess. Returns the longest wait in seconds.
 
         Fails unless each guess was answered, and counted once.
         """
@@ -97,7 +97,7 @@ class Drill:
 
 
 class _Player:
-    """The only player of a group. ``answered`` has the sources of the answered guesses."""
+    """The only player of a group. ``answered`` has the request IDs of the answered guesses."""
 
     def __init__(self, telegram: FakeTelegram, number: int) -> None:
         self._user = telegram.user(f"Player {number}")

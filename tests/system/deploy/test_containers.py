@@ -1,4 +1,4 @@
-"""The compose file, the image, the example of settings and their list agree with the program."""
+"""The Compose file, image, example settings and settings reference match the code."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ DEFAULTS: Final = {
 }
 
 
-def test_compose_knows_every_word_of_its_file() -> None:
+def test_compose_file_is_valid() -> None:
     command = [sys.executable, "-m", "check_jsonschema", "--builtin-schema", "vendor.compose-spec"]
     done = subprocess.run(
         [*command, ROOT / "docker-compose.yml"], check=False, capture_output=True, text=True
@@ -56,7 +56,7 @@ def test_mounted_files_exist() -> None:
     assert [source for source in sources if not (ROOT / source).exists()] == []
 
 
-def test_valkey_keeps_what_it_answered_as_the_embedded_one_does(tmp_path: Path) -> None:
+def test_valkey_is_as_durable_as_the_embedded_server(tmp_path: Path) -> None:
     words = SERVICES["valkey"]["command"][1:]
     options = {
         name.removeprefix("--"): value for name, value in zip(words[::2], words[1::2], strict=True)
@@ -75,7 +75,7 @@ def test_valkey_keeps_what_it_answered_as_the_embedded_one_does(tmp_path: Path) 
     assert f"v={major}.{minor}." in read_version(choose_server(tmp_path))
 
 
-def test_the_example_has_settings_that_exist_and_no_secret() -> None:
+def test_example_has_only_known_settings_and_no_secrets() -> None:
     example = dict(
         re.findall(r"^#?([A-Z_]+)=(.*)$", (ROOT / ".env.example").read_text(), re.MULTILINE)
     )
@@ -94,7 +94,7 @@ def test_the_docs_list_every_setting_with_its_default() -> None:
     assert {name for name, _ in rows} == set(DEFAULTS)
 
 
-def test_the_image_is_made_of_files_that_exist_and_reach_the_build() -> None:
+def test_image_sources_exist_in_the_build_context() -> None:
     dockerfile = (ROOT / "deploy/Dockerfile").read_text()
     copied = {
         source

@@ -36,14 +36,14 @@ def test_prometheus_can_read_the_example_and_its_rules() -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_alerts_fire_for_what_they_are_about_and_nothing_near_it() -> None:
+def test_alerts_fire_only_under_their_conditions() -> None:
     done = promtool("test", "rules", "alerts_test.yml")
     assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.mark.parametrize("name", ALERTS)
-def test_every_condition_of_an_alert_is_tried(name: str, tmp_path: Path) -> None:
-    """Without any one of its lines, or at all, the scenarios must fail."""
+def test_every_alert_condition_is_tested(name: str, tmp_path: Path) -> None:
+    """Removing an alert, or any one of its lines, must fail the scenarios."""
     shutil.copy(PROMETHEUS / "alerts_test.yml", tmp_path)
     expression = ALERTS[name]["expr"]
     conditions = [line for line in expression.splitlines() if re.match(r" +(and|or|unless) ", line)]
@@ -63,7 +63,7 @@ def test_every_condition_of_an_alert_is_tried(name: str, tmp_path: Path) -> None
         )
 
 
-def test_every_alert_has_its_section_of_what_to_do() -> None:
+def test_every_alert_has_a_runbook_section() -> None:
     headings = re.findall(
         r"^### (Codemojex\w+)$", (ROOT / "docs/operations.md").read_text(), re.MULTILINE
     )
@@ -72,12 +72,12 @@ def test_every_alert_has_its_section_of_what_to_do() -> None:
         assert rule["annotations"]["runbook"] == f"docs/operations.md#{name.lower()}"
 
 
-def test_the_operators_chat_has_the_same_alerts_with_the_same_delays() -> None:
+def test_chat_alerts_match_prometheus_alerts_and_delays() -> None:
     of_chat = {(alert.rule, f"{alert.delay_ms // 60_000}m") for alert in Alert}
     assert of_chat == {(name, rule.get("for", "0m")) for name, rule in ALERTS.items()}
 
 
-def test_prometheus_can_read_what_the_dashboard_asks(tmp_path: Path) -> None:
+def test_dashboard_queries_are_valid(tmp_path: Path) -> None:
     asked = [target["expr"] for panel in DASHBOARD["panels"] for target in panel["targets"]]
     filled = [
         expression.replace("$__rate_interval", "1m").replace("$job", "codemojex")

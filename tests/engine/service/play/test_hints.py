@@ -18,7 +18,7 @@ PassTime = Callable[[int], None]
 
 
 async def _guess(room: Room, player: Account, count: int, guess: str | None = None) -> None:
-    """Make the same guess some times, by default one without points."""
+    """Repeat a guess, by default one that scores no points."""
     for _ in range(count):
         await room.post(guess or await room.wrong(), player)
     await score_all(room.services)
@@ -53,7 +53,7 @@ async def test_a_stuck_room_gets_two_hints_two_minutes_apart(
     assert round_.theme.emoji_of(round_.hints) == hints
 
 
-async def test_a_room_that_comes_closer_gets_no_hint(room: Room) -> None:
+async def test_room_that_makes_progress_gets_no_hint(room: Room) -> None:
     await room.post("/newgame")
     await _guess(room, ANA, 9)
     await _guess(room, BEN, 1, await room.wrong(1))
@@ -63,7 +63,7 @@ async def test_a_room_that_comes_closer_gets_no_hint(room: Room) -> None:
     assert not await room.messages(Hint)
 
 
-async def test_guesses_that_repeat_an_emoji_bring_no_hint(room: Room) -> None:
+async def test_guesses_with_repeated_emoji_trigger_no_hint(room: Room) -> None:
     await room.post("/newgame")
     probe = (await room.wrong())[0] * 4
     for player in (ANA, BEN):
