@@ -8,19 +8,18 @@ from telegram.error import TelegramError
 
 from engine.service.core.requests import Request
 
-_ANSWER_S: Final = 3
-"""How long a player waits for Telegram's answer."""
+_TIMEOUT_S: Final = 3
 
 _log = structlog.get_logger(__name__)
 
 
 async def has_left(bot: Bot, chat_ref: int, account_ref: int) -> bool:
-    """Return whether Telegram says that an account isn't in a chat.
+    """Return whether Telegram confirms that an account is not in a chat.
 
-    Often Telegram can't say, because the bot is no admin there.
+    Returns False if the lookup fails, which is common where the bot is not an admin.
     """
     try:
-        member = await bot.get_chat_member(chat_ref, account_ref, read_timeout=_ANSWER_S)
+        member = await bot.get_chat_member(chat_ref, account_ref, read_timeout=_TIMEOUT_S)
     except TelegramError:
         return False
     if isinstance(member, ChatMemberRestricted):

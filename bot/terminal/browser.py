@@ -1,4 +1,4 @@
-"""The page beside the terminal, where the person is the same player."""
+"""Serves the Mini App for the terminal's player."""
 
 import asyncio
 import getpass
@@ -21,15 +21,15 @@ _PORT: Final = 8642
 
 
 async def offer_page(services: Services, session: ChatSession, name: str) -> None:
-    """Serve a player's page until cancelled, and tell the player where it is."""
-    async with _serve_page(services, session, name) as address:
-        _open_page(address)
+    """Print the Mini App's URL and serve it until cancelled."""
+    async with _serve_miniapp(services, session, name) as address:
+        _open_browser(address)
         await asyncio.Event().wait()
 
 
 @asynccontextmanager
-async def _serve_page(services: Services, session: ChatSession, name: str) -> AsyncIterator[str]:
-    """Serve a player's page, and give its address. The port stays the same if it is free."""
+async def _serve_miniapp(services: Services, session: ChatSession, name: str) -> AsyncIterator[str]:
+    """Yield the Mini App's URL. Use the default port if it is free."""
     account = account_of(name)
     async with AsyncExitStack() as stack:
         try:
@@ -41,8 +41,8 @@ async def _serve_page(services: Services, session: ChatSession, name: str) -> As
         yield address
 
 
-def _open_page(address: str) -> None:
-    """Print the page's address, and open it in a browser if there is a screen."""
+def _open_browser(address: str) -> None:
+    """Print the URL, and open it in a browser if there is a display."""
     show(f"You can play on the page, too, as the same player: {address}")
     connection = os.environ.get("SSH_CONNECTION")
     if connection is not None:

@@ -1,4 +1,4 @@
-"""Writes values for operators, in the terminal and on their page."""
+"""Formats values for the CLI and the console."""
 
 from datetime import UTC, datetime
 

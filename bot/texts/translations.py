@@ -1,4 +1,4 @@
-"""The bot's sentences in all languages: each JSON file in ``languages`` is one."""
+"""Loads the translations: one JSON file per language in ``languages``."""
 
 import json
 import re
@@ -38,7 +38,7 @@ def _read_translations() -> Mapping[str, Sentences]:
 
 
 TRANSLATIONS: Final[Mapping[str, Sentences]] = _read_translations()
-"""By the name of the language as Telegram writes it, in lower case: ``en``, ``pt-br``."""
+"""By lowercase language tag, such as ``en`` or ``pt-br``."""
 
 
 @cache

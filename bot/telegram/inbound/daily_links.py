@@ -1,7 +1,7 @@
-"""Links from groups to the code of the day: each leads one member to the own private chat.
+"""Deep links that take a group member to the daily in their private chat.
 
-A link is ``https://t.me/BOT?start=d20808-0KHTOWnGLuC-...``, with the day, the digits of the chat,
-and a signature for the account that pressed the key.
+The ``start`` parameter, such as ``d20808-0KHTOWnGLuC-...``, holds the day, the digits of the chat's
+branded ID, and a signature for the account that pressed the button.
 """
 
 import hmac
@@ -30,7 +30,7 @@ class DailyLinks:
         self._bot = bot
 
     async def write(self, request: Request) -> str:
-        """Write the link for a member of a group who pressed the key *Today's code*."""
+        """Build the link for a group member who pressed *Today's code*."""
         room = await read_room_at(self._services, request.location)
         word = TODAY
         if room is not None:
@@ -40,10 +40,7 @@ class DailyLinks:
         return link_start(self._bot.username, word)
 
     async def follow(self, request: Request, text: str) -> Outcome | Refusal | None:
-        """Open the code of the day for a player who followed a link to the own private chat.
-
-        Returns None if ``text`` is no such link.
-        """
+        """Open the daily from a deep link. Return None if ``text`` is not a daily link."""
         found = _START.fullmatch(text)
         if found is None or not request.location.is_private:
             return None

@@ -1,7 +1,7 @@
-"""Answers that only one member of a group sees, so that they don't fill the chat.
+"""Sends ephemeral answers, which only one member of a group sees.
 
-Telegram calls such commands and messages ephemeral. It takes an answer for 15 seconds, and may lose
-it if the player is offline. So these answers aren't kept in the outbox.
+Telegram accepts an answer for 15 seconds and may drop it if the player is offline, so these answers
+bypass the outbox.
 """
 
 import asyncio
@@ -31,18 +31,18 @@ class EphemeralFilter(MessageFilter):
 
 
 class EphemeralAnswers:
-    """Sends answers to ephemeral commands, each as soon as its chat can take a message."""
+    """Answers ephemeral commands as soon as the chat's rate limit allows."""
 
     def __init__(self, bot: Bot, rate_limiter: RateLimiter) -> None:
         self._bot = bot
         self._rate_limiter = rate_limiter
         self._newest: dict[tuple[int, int], int] = {}
-        """The newest command of each player in a chat whose answer isn't sent yet."""
+        """The ID of the newest unanswered command, by chat ID and account ID."""
 
     async def send(
         self, location: ChatLocation, account_ref: int, command: Message, html: str
     ) -> None:
-        """Answer a command, unless its player sends another one before the chat can take it."""
+        """Answer a command. A newer command from the same player cancels a waiting answer."""
         player = (location.chat_ref, account_ref)
         command_id = command.api_kwargs["ephemeral_message_id"]
         self._newest[player] = command_id
@@ -58,7 +58,7 @@ class EphemeralAnswers:
     async def _try_to_send(
         self, location: ChatLocation, account_ref: int, command_id: int, html: str
     ) -> int:
-        """Send an answer. Returns 0, or after how many ms the chat can take it."""
+        """Return 0 when done, or the milliseconds to wait before retrying."""
         wait_ms = await self._rate_limiter.reserve_call(location, goes_first=False)
         if wait_ms:
             return wait_ms

@@ -1,6 +1,6 @@
-"""Answers people who write the bot's name in a chat that it isn't in.
+"""Answers mentions in chats that the bot is not a member of.
 
-There it can post a single message, and can't find out who is a member. So the keys are links.
+The bot can post only one message there and cannot check membership, so its buttons are links.
 """
 
 import structlog
@@ -22,7 +22,7 @@ _log = structlog.get_logger(__name__)
 
 
 async def answer_guest(bot: Bot, renderer: Renderer, message: Message) -> None:
-    """Post a message with keys that open the code of the day and add the bot to the group."""
+    """Post a message with buttons that open the daily and add the bot to the group."""
     buttons = [
         InlineKeyboardButton(renderer.text("button_today"), url=link_start(bot.username, TODAY))
     ]

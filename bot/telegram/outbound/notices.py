@@ -1,7 +1,6 @@
-"""Deletes notices from groups a minute after they were sent, also if the bot was restarted since.
+"""Deletes notices, such as "Ana paused the game", from groups after a minute.
 
-Notices are short messages that nobody needs later, such as "Ana paused the game". Redis keeps their
-numbers.
+Their message IDs are stored in Redis, so deletions survive a restart.
 """
 
 import asyncio
@@ -19,7 +18,7 @@ from engine.service.core.context import Services
 from engine.service.core.tasks import repeat
 
 _SHOWN_MS: Final = 60_000
-_PAGE: Final = 20
+_BATCH_SIZE: Final = 20
 
 _log = structlog.get_logger(__name__)
 
@@ -27,7 +26,7 @@ _log = structlog.get_logger(__name__)
 async def note_notice(
     redis: RedisClient, location: ChatLocation, message_id: int, now_ms: int
 ) -> None:
-    """Remember to delete a message in a minute."""
+    """Schedule a message for deletion in a minute."""
     notice = f"{location.chat_ref}:{location.thread}:{message_id}"
     await redis.zadd(redis_keys.NOTICES, {notice: now_ms + _SHOWN_MS})
 
@@ -45,13 +44,11 @@ class NoticeRemover:
         redis = self._services.redis
         now_ms = self._services.clock.now_ms()
         notices: Any = await redis.zrange(
-            redis_keys.NOTICES, "-inf", now_ms, byscore=True, offset=0, num=_PAGE
+            redis_keys.NOTICES, "-inf", now_ms, byscore=True, offset=0, num=_BATCH_SIZE
         )
         for notice in notices:
-            is_mine = await redis.zrem(
-                redis_keys.NOTICES, notice
-            )  # another worker may have taken it
-            if is_mine:
+            is_claimed = await redis.zrem(redis_keys.NOTICES, notice)
+            if is_claimed:
                 chat_ref, thread, message_id = map(int, notice.split(b":"))
                 await self._delete(ChatLocation(chat_ref, thread), message_id)
 

@@ -1,1 +1,1 @@
-"""The page of a room: in a browser on this machine, and inside Telegram as a Mini App."""
+"""The Mini App, which runs inside Telegram or in a local browser."""

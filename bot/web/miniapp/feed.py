@@ -1,7 +1,7 @@
-"""News of rooms for the pages that this process shows.
+"""Streams room updates to Mini App clients as server-sent events.
 
-A room is read once for all its readers, at most four times a second. Each reader gets the guesses
-that are new to their page. A slow reader skips states.
+A room is read once for all its readers, at most four times a second. Each reader gets only the
+guesses it has not seen. Slow readers skip intermediate states.
 """
 
 import asyncio
@@ -24,14 +24,14 @@ from engine.service.core.context import Services
 from engine.service.core.errors import is_outage
 from engine.service.play.miniapp_views import RoomView, add_own_guesses, read_room_view
 
-_PAUSE_S: Final = 0.25
-_MAX_PAUSE_S: Final = 2.0
+_MIN_INTERVAL_S: Final = 0.25
+_MAX_INTERVAL_S: Final = 2.0
 _RETRY_S: Final = 3.0
 _KEEP_ALIVE_S: Final = 15
 _STREAM_S: Final = 3600
-"""A stream ends after this time. The page then opens the next."""
+"""The lifetime of a stream. The client then reconnects."""
 _SILENCE_S: Final = 6
-"""A subscription that stays silent for this time is dead. From half of it on, pings ask."""
+"""A subscription that is silent this long is considered dead. Pings start halfway through."""
 _WAKE_BATCH_SIZE: Final = 25
 
 _log = structlog.get_logger(__name__)
@@ -39,9 +39,9 @@ _log = structlog.get_logger(__name__)
 
 @dataclass(eq=False, slots=True)
 class _Reader:
-    """An open page, and how much of its room it has."""
+    """A connected client, and how many of a round's guesses it has received."""
 
-    has_news: asyncio.Event = field(default_factory=asyncio.Event)
+    has_update: asyncio.Event = field(default_factory=asyncio.Event)
     round: RoundId | None = None
     guesses: int = 0
 
@@ -73,7 +73,7 @@ class _WatchedRoom:
 
     async def wake_readers(self) -> None:
         for number, reader in enumerate(list(self.readers), start=1):
-            reader.has_news.set()
+            reader.has_update.set()
             if number % _WAKE_BATCH_SIZE == 0:
                 await asyncio.sleep(0)  # let other requests through between a thousand readers
 
@@ -89,7 +89,7 @@ class _WatchedRoom:
         reader.guesses = len(self._guesses)
         return self._build_view(skipped=0)
 
-    def take_news_for(self, reader: _Reader) -> bytes:
+    def take_update_for(self, reader: _Reader) -> bytes:
         """Encode the room with the guesses that ``reader`` lacks. They count as delivered."""
         if reader.round != self.round_id:
             reader.round = self.round_id
@@ -156,8 +156,7 @@ class RoomFeed:
                     if message["type"] == "message":
                         self._handle_change(message["data"])
                 elif silence_s > _SILENCE_S:
-                    # A firewall that forgets a connection closes neither end. It may have forgotten
-                    # the idle connections of the pool as well.
+                    # A firewall can drop a connection silently, along with the pool's idle ones.
                     await reset_pools(self._services.redis)
                     raise TimeoutError
                 elif silence_s > _SILENCE_S / 2:
@@ -180,24 +179,24 @@ class RoomFeed:
             self._awaited.pop(request_id, None)
 
     async def watch(self, room_id: RoomId, player: PlayerId) -> AsyncGenerator[bytes, None]:
-        """Yield events for a page: the room's state after a change, a comment after a silence."""
+        """Yield the room's state after each change, and keep-alive comments in between."""
         room = self._rooms.setdefault(room_id, _WatchedRoom())
         if room.following is None:
             room.following = asyncio.create_task(self._follow(room_id, room))
         reader = _Reader()
         room.readers.add(reader)
         if room.view is not None:
-            reader.has_news.set()
+            reader.has_update.set()
         ends_at = time.monotonic() + _STREAM_S
         try:
             while time.monotonic() < ends_at:
-                has_news = await is_set_within(reader.has_news, _KEEP_ALIVE_S)
+                has_update = await is_set_within(reader.has_update, _KEEP_ALIVE_S)
                 if self._is_closed:
                     return
-                if not has_news:
+                if not has_update:
                     yield b":\n\n"
                     continue
-                reader.has_news.clear()
+                reader.has_update.clear()
                 state = await self._take_state(room, reader, player)
                 yield self._to_event(state)
         finally:
@@ -208,17 +207,17 @@ class RoomFeed:
 
     async def _take_state(self, room: _WatchedRoom, reader: _Reader, player: PlayerId) -> bytes:
         if not room.lacks_guesses_for(reader):
-            return room.take_news_for(reader)
+            return room.take_update_for(reader)
         view = room.take_view_for(reader)
         own_view = await add_own_guesses(self._services, view, player)
         return _encode(own_view)
 
     def _to_event(self, state: bytes) -> bytes:
-        """Write an event. Only the clock differs between readers, so it is put before the state."""
+        """Render an event. Only the clock differs between readers, so it is put before the state."""
         return b'data:{"now_ms":%d,%b\n\n' % (self._services.clock.now_ms(), state[1:])
 
     async def _follow(self, room_id: RoomId, room: _WatchedRoom) -> None:
-        """Read a room after each change. The pause grows with the time that reading takes."""
+        """Reload a room after each change. Slow reads lengthen the interval."""
         while True:
             await room.changed.wait()
             room.changed.clear()
@@ -234,4 +233,4 @@ class RoomFeed:
             read_s = time.monotonic() - began_at
             room.update(view)
             await room.wake_readers()
-            await asyncio.sleep(min(max(_PAUSE_S, 4 * read_s), _MAX_PAUSE_S))
+            await asyncio.sleep(min(max(_MIN_INTERVAL_S, 4 * read_s), _MAX_INTERVAL_S))

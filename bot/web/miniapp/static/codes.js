@@ -1,7 +1,7 @@
 // What guesses say about the code, as pure functions.
 //
-// A code or a guess is a list of keys, each by its number on the keyboard. `worth` has the points of an
-// emoji by its distance from its place. A row is a scored guess: {player, guess, points, seq}.
+// A code or guess is a list of keys, which are indexes into the round's keyboard. `worth` lists an
+// emoji's points by distance from its place. A row is a scored guess: {player, guess, points, seq}.
 
 /** Whether a guess repeats an emoji. Such a guess finds something out, but can't be right. */
 export const isProbe = guess => new Set(guess).size < guess.length;
@@ -9,7 +9,7 @@ export const isProbe = guess => new Set(guess).size < guess.length;
 /** How close points come to the code, from 0 to 1. */
 export const shareOf = (points, worth) => points / (worth[0] * worth.length);
 
-/** Each guess once, as its first player made it. Probes come first, the best guess last. */
+/** Deduplicate guesses, keeping the first. Sort probes first and the best guess last. */
 export function ranked(rows) {
   const first = new Map();
   for (const row of rows) {
@@ -23,13 +23,13 @@ export function ranked(rows) {
 
 const LISTED = 60; // more rows than these cost time at each guess, and nobody reads them
 
-/** The guesses that the board shows: the best ones, and all of this page's player. */
+/** The guesses that the board shows: the best ones, and all of the current player. */
 export function listed(rows) {
   const all = ranked(rows);
   return all.filter((row, index) => row.isMine || index >= all.length - LISTED);
 }
 
-/** What is certain of each key without any thinking: "in", "out" or "". Keys in `hints` are out. */
+/** Mark each emoji "in" or "out" where that is obvious, otherwise "". Hints are out. */
 export function certainMarks({ rows, keyboard, worth, hints }) {
   const keyCount = keyboard.length;
   const marks = keyboard.map((_, key) => (hints.includes(key) ? "out" : ""));
@@ -47,7 +47,7 @@ export function certainMarks({ rows, keyboard, worth, hints }) {
   return marks;
 }
 
-/** Whether an emoji of the code brings points here wherever its place is. At six places it may not. */
+/** Whether every emoji of the code scores in this place. With six places, it may not. */
 function alwaysScores(place, worth) {
   const longestDistance = Math.max(place, worth.length - 1 - place);
   return worth[longestDistance] > 0;
@@ -63,7 +63,7 @@ export class Candidates {
   #codes;
   #worth;
   #guesses = 0;
-  /** By player, how much their guesses ruled out: 1 for each time that half of the codes went. */
+  /** The information that each player's guesses gained, in bits. */
   halvings = new Map();
   /** After how many guesses only one code was left; 0 while there are more. */
   decidedBy = 0;
@@ -104,7 +104,7 @@ export class Candidates {
 
   /** Return the codes whose keys have values with this sum. `valueOf` gets a key and its place. */
   #findCodes(sum, valueOf) {
-    // Two tables have the sums for all low and all high bits. To add up each code takes ten times as long.
+    // Lookup tables for the low and high bits are ten times faster than summing each code.
     const lowSums = sumValues(valueOf, 0, LOW_PLACES);
     const highSums = sumValues(valueOf, LOW_PLACES, this.#worth.length);
     const lowMask = 2 ** LOW_BITS - 1;
@@ -125,7 +125,7 @@ function packAllCodes(keyCount, places) {
   return codes;
 }
 
-/** The sums of values for all keys that the places from `start` to `end` can have, by their bits. */
+/** Build a lookup table of sums for the places from `start` to `end`, indexed by packed keys. */
 function sumValues(valueOf, start, end) {
   let sums = [0];
   for (let place = start; place < end; place++) {

@@ -85,7 +85,7 @@ function stateName() {
 
 const counter = { round: null, shown: 0, timer: undefined };
 
-/** Say in large type how far the room is. */
+/** Show the room's progress in the headline. */
 function drawProgress() {
   const { round } = state;
   clearTimeout(counter.timer);
@@ -121,7 +121,7 @@ export function drawDraft() {
   [...$("keys").children].forEach((element, key) => drawKey(element, key, known[key]));
   drawScore();
   $("guess").textContent = guessLabel();
-  // A button that is really disabled can't be reached by Tab to hear what it waits for.
+  // Use aria-disabled, so that screen reader users can still tab to the button.
   $("guess").ariaDisabled = !isFull() || !!scoredDraft() || state.isWaiting || state.round.state !== "open";
   $("mark").ariaPressed = state.isMarking;
 }
@@ -170,13 +170,13 @@ function drawScore() {
   const gain = scored && gainOf(scored);
   const score = scored ? pointsText(scored.points, state.round.worth) : "";
   const note = scoreNote(scored, gain);
-  // A text that is replaced is read out again.
+  // Screen readers announce replaced text again, even if it is unchanged.
   if (output.textContent !== score + note) output.replaceChildren(score, create("small", "", note));
   output.classList.toggle("waiting", state.isWaiting && !scored);
   output.classList.toggle("up", gain > 0);
 }
 
-/** How many points the last guess from this page has more than the guess it was made from. */
+/** The points that the last sent guess gained over the guess it was edited from, or null. */
 function gainOf(scored) {
   const { sent } = state;
   if (!sent?.base || sent.keys !== scored.guess.join()) return null;

@@ -1,4 +1,4 @@
-// Starts the page. On a slow network the room's first news are on their way while the other modules load.
+// The entry point. Opens the event stream while the other modules are still loading.
 
 import { follow } from "./room.js";
 

@@ -1,4 +1,4 @@
-// Keeps what a player noted in a round: clients reload the page, or close it while the player chats.
+// Saves drafts and marks in localStorage, because Telegram may reload or close the Mini App.
 
 const ITEM = "codemojex";
 const KEPT_ROUNDS = 8;

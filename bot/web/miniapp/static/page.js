@@ -1,12 +1,12 @@
-// What a player does on the page. Slots and keys react at once; only guesses and new rounds are sent.
+// Handles player input. Drafts are edited locally; only guesses and new rounds are sent.
 
 import { LETTERS, draw, drawClock, drawDraft, layOut, notify } from "./drawing.js";
 import { $ } from "./elements.js";
 import { shareResult } from "./ending.js";
 import { Round, openRound, sendGuess } from "./room.js";
-import { speakNews } from "./speech.js";
+import { announceChanges } from "./speech.js";
 import { enterRound, isFull, saveNotes, scoredDraft, state } from "./state.js";
-import { closeByBackButton, feelScore, feelTap } from "./telegram.js";
+import { closeByBackButton, vibrateForScore, vibrateForTap } from "./telegram.js";
 import { text } from "./texts.js";
 
 const HOLD_MS = 450; // a key that is held this long is marked
@@ -23,16 +23,16 @@ function fill(places) {
 }
 
 function pressKey(key) {
-  feelTap();
+  vibrateForTap();
   if (state.isMarking) return markKey(key);
-  if (state.place === null && scoredDraft()) startAfresh();
+  if (state.place === null && scoredDraft()) clearDraft();
   if (state.place !== null) return fill({ [state.place]: key });
-  // All places are full. A key that is in one of them chooses it; another key needs a chosen place.
+  // The draft is full. Tapping one of its emoji selects that place; other emoji need a selection.
   if (state.draft.includes(key)) return pressPlace(state.draft.indexOf(key));
   notify(text("pick_a_place"));
 }
 
-function startAfresh() {
+function clearDraft() {
   state.draft.fill(null);
   state.place = 0;
   state.base = null;
@@ -66,7 +66,7 @@ function switchMarking() {
   drawDraft();
 }
 
-// --- What is sent
+// --- Requests
 
 async function guess() {
   if ($("guess").ariaDisabled === "true") return;
@@ -78,12 +78,12 @@ async function guess() {
   if (state.sent === sent) state.isWaiting = false;
   if (refusal) notify(refusal);
   else if (!row.isCounted) notify(text(row.isRight ? "late_right" : "late"));
-  else feelScore(row.isRight, row.points > (sent.base?.points ?? 0));
+  else vibrateForScore(row.isRight, row.points > (sent.base?.points ?? 0));
   draw();
 }
 
 /** Go on to the next round, and open it if it has not begun. */
-async function goOn(size) {
+async function goToNextRound(size) {
   state.isLeaving = true;
   if (state.latest === state.round) {
     const { text: refusal } = await openRound(size);
@@ -92,7 +92,7 @@ async function goOn(size) {
   show(state.latest);
 }
 
-// --- What the room says
+// --- Room updates
 
 export function receive({ title, is_private: isPrivate, now_ms: nowMs, round: news }) {
   state.isRefused = false;
@@ -100,19 +100,19 @@ export function receive({ title, is_private: isPrivate, now_ms: nowMs, round: ne
   $("problem").textContent = "";
   if (state.latest?.id !== news?.id) state.latest = news && new Round();
   state.latest?.update(news, nowMs);
-  // The room's news may have the score before the answer to the guess arrives.
+  // The stream may deliver the score before the response does.
   const isScored = row => row.isMine && row.guess.join() === state.sent?.keys;
   if (state.round?.rows.some(isScored)) state.isWaiting = false;
   const isReading = state.round?.state === "over" && !state.isLeaving;
   show(isReading ? state.round : state.latest);
   const name = state.round?.day ? text("daily") : title;
   $("title").textContent = document.title = name || "Codemojex";
-  speakNews();
-  tellHints();
+  announceChanges();
+  announceHints();
 }
 
-/** Say which emoji the server ruled out since the room was stuck. Their keys are marked as well. */
-function tellHints() {
+/** Announce the emoji that hints have ruled out. */
+function announceHints() {
   const { round } = state;
   if (round?.state !== "open" || round.hints.length === state.toldHints) return;
   state.toldHints = round.hints.length;
@@ -153,10 +153,10 @@ function tick() {
   }
 }
 
-// --- Fingers and keys
+// --- Touch and keyboard input
 
-/** The number of the button that an event is about, or -1. */
-function numberOf({ currentTarget, target }) {
+/** The index of the event's button, or -1. */
+function buttonIndexOf({ currentTarget, target }) {
   return [...currentTarget.children].indexOf(target.closest("button"));
 }
 
@@ -164,7 +164,7 @@ let holding; // the timer of the key under a finger
 let isHeld = false;
 
 function touchKey(event) {
-  const key = numberOf(event);
+  const key = buttonIndexOf(event);
   isHeld = false;
   if (key < 0) return;
   holding = setTimeout(() => {
@@ -177,12 +177,12 @@ $("keys").onpointerdown = touchKey;
 $("keys").onpointerup = $("keys").onpointerout = () => clearTimeout(holding);
 $("keys").oncontextmenu = event => event.preventDefault();
 $("keys").onclick = event => {
-  const key = numberOf(event);
+  const key = buttonIndexOf(event);
   if (key >= 0 && !isHeld) pressKey(key);
   isHeld = false;
 };
 $("slots").onclick = event => {
-  const place = numberOf(event);
+  const place = buttonIndexOf(event);
   if (place >= 0) pressPlace(place);
 };
 $("board").onclick = event => {
@@ -192,7 +192,7 @@ $("board").onclick = event => {
 $("panel").onclick = event => {
   const button = event.target.closest("button");
   if (button?.id === "share") shareResult();
-  else if (button?.dataset.size !== undefined) goOn(button.dataset.size);
+  else if (button?.dataset.size !== undefined) goToNextRound(button.dataset.size);
 };
 $("guess").onclick = guess;
 $("erase").onclick = erase;
@@ -231,7 +231,7 @@ addEventListener("keydown", event => {
   }
 });
 
-// Telegram's clients close the page without a word, so each tap is saved at once.
+// Telegram closes the Mini App without warning, so save after every tap.
 addEventListener("click", saveNotes);
 addEventListener("keyup", saveNotes);
 closeByBackButton($("tips"));

@@ -9,10 +9,7 @@ const hues = new Map(); // in degrees, by player
 
 export const nameOf = row => (row.isMine ? text("you") : row.name);
 
-/**
- * Give each player of a round a hue. It follows from the id, so it is the same on every page. Players
- * whose hue belongs to somebody who guessed before them get a free one.
- */
+/** Derive each player's hue from their ID. On a collision, the later player gets a free hue. */
 export function chooseColours(rows) {
   const rowsInTime = [...rows].sort((a, b) => a.seq - b.seq);
   const players = new Set(rowsInTime.map(row => row.player));
@@ -35,7 +32,7 @@ function hashOf(player) {
 function setHue(player, degrees) {
   if (hues.get(player) === degrees) return;
   hues.set(player, degrees);
-  // A variable of the whole page would cost a new style for each of its elements.
+  // A CSS variable on the root would restyle every element.
   const elements = document.querySelectorAll(`[data-player="${player}"]`);
   for (const { style } of elements) style.setProperty("--hue", degrees);
 }

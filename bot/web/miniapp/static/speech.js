@@ -1,4 +1,4 @@
-// Tells screen readers what others see happen on the page.
+// Announcements for screen readers.
 
 import { isProbe } from "./codes.js";
 import { dailyHeading } from "./daily.js";
@@ -10,8 +10,8 @@ let spokenRound = null; // the round that the fields below are about
 let spokenState = null;
 let spokenBest = null; // the best guess when the room was last spoken of
 
-/** Speak of a new best guess by somebody else, and of the end of the round on screen. */
-export function speakNews() {
+/** Announce another player's new best guess, or the end of the round. */
+export function announceChanges() {
   const { round } = state;
   if (!round) return;
   const best = findBest(round.rows);
@@ -25,7 +25,7 @@ export function speakNews() {
   spokenBest = best;
 }
 
-/** Let screen readers read a sentence out. Of an element that was hidden before they often say nothing. */
+/** Announce through a permanent live region. Screen readers often ignore newly shown elements. */
 export const speak = sentence => ($("spoken").textContent = sentence);
 
 function findBest(rows) {

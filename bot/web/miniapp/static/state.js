@@ -1,4 +1,4 @@
-// What the page knows: page.js changes it, drawing.js shows it.
+// Client state: page.js changes it, and drawing.js renders it.
 
 import { certainMarks } from "./codes.js";
 import { keepNotes, readNotes } from "./notes.js";
@@ -48,7 +48,7 @@ export function scoredDraft() {
   return state.round.rows.find(row => row.guess.join() === state.draft.join());
 }
 
-/** What each key is marked with: what is certain, else what the player thinks. */
+/** Each emoji's mark. Certain marks override the player's own. */
 export function marks() {
   return certainMarks(state.round).map((mark, key) => mark || state.ownMarks[key] || "");
 }

@@ -1,4 +1,4 @@
-// The page's sentences, and how values are written in them.
+// Translations and value formatting.
 
 const data = JSON.parse(document.getElementById("data").textContent);
 
@@ -8,7 +8,7 @@ export const sizes = data.sizes;
 /** The language of this page. */
 export const language = document.documentElement.lang;
 
-/** Load the page again if its player reads another language. The browser asked for this one. */
+/** Reload if the player's language differs from the document's. */
 export function changeLanguage(tag) {
   if (tag === language) return;
   const address = new URL(location);
@@ -20,7 +20,7 @@ export function changeLanguage(tag) {
 const numbers = new Intl.NumberFormat(`${language}-u-nu-latn`);
 const pluralRules = new Intl.PluralRules(language);
 
-/** The sentence of a key with its values, in its plural form for `count` if it has any. */
+/** Translate `key` and fill in its values. `count` selects the plural form. */
 export function text(key, values = {}) {
   const form = pluralRules.select(values.count ?? 0);
   const sentence = data.texts[`${key}_${form}`] ?? data.texts[key] ?? data.texts[`${key}_other`];
