@@ -20,7 +20,7 @@ from engine.service.core.context import Services
 _PORT: Final = 8642
 
 
-async def offer_page(services: Services, session: ChatSession, name: str) -> None:
+async def offer_miniapp(services: Services, session: ChatSession, name: str) -> None:
     """Print the Mini App's URL and serve it until cancelled."""
     async with _serve_miniapp(services, session, name) as address:
         _open_browser(address)

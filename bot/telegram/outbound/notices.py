@@ -23,7 +23,7 @@ _BATCH_SIZE: Final = 20
 _log = structlog.get_logger(__name__)
 
 
-async def note_notice(
+async def schedule_deletion(
     redis: RedisClient, location: ChatLocation, message_id: int, now_ms: int
 ) -> None:
     """Schedule a message for deletion in a minute."""
@@ -59,6 +59,6 @@ class NoticeRemover:
         except (BadRequest, ChatMigrated, Forbidden) as error:  # also after 48 hours
             _log.info("notice_not_deleted", chat_ref=location.chat_ref, error=error.message)
         except TelegramError:  # try again in a minute
-            await note_notice(redis, location, message_id, self._services.clock.now_ms())
+            await schedule_deletion(redis, location, message_id, self._services.clock.now_ms())
             return
         await forget_message(redis, location, message_id)

@@ -64,7 +64,7 @@ async def test_call_rejected_for_its_content_does_not_count(redis: Redis) -> Non
     private = ChatLocation(1, is_private=True)
     for _ in range(3):
         assert await limits.reserve_call(private, goes_first=False) == 0
-        await limits.return_call(private)
+        await limits.refund_call(private)
 
 
 async def test_reveals_go_before_answers_when_many_chats_wait(redis: Redis) -> None:
