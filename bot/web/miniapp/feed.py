@@ -47,7 +47,7 @@ class _Reader:
 
 
 class _WatchedRoom:
-    """A room as it was read last, and its readers."""
+    """A room's latest snapshot, and its readers."""
 
     def __init__(self) -> None:
         self.changed = asyncio.Event()
@@ -213,7 +213,7 @@ class RoomFeed:
         return _encode(own_view)
 
     def _to_event(self, state: bytes) -> bytes:
-        """Render an event. Only the clock differs between readers, so it is put before the state."""
+        """Encode an event by prepending the current time to the cached state."""
         return b'data:{"now_ms":%d,%b\n\n' % (self._services.clock.now_ms(), state[1:])
 
     async def _follow(self, room_id: RoomId, room: _WatchedRoom) -> None:
