@@ -43,7 +43,7 @@ async def _serve_miniapp(services: Services, session: ChatSession, name: str) ->
 
 def _open_browser(address: str) -> None:
     """Print the URL, and open it in a browser if there is a display."""
-    show(f"You can play on the page, too, as the same player: {address}")
+    show(f"You can play in a browser, too, as the same player: {address}")
     connection = os.environ.get("SSH_CONNECTION")
     if connection is not None:
         port = urlsplit(address).port
