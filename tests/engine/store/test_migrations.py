@@ -9,8 +9,9 @@ from sqlalchemy import Connection, text
 
 from engine.store.database import Database, parse_database_url
 from engine.store.tables import metadata
-from migrations.run import check_schema, open_transaction, upgrade
+from migrations.run import _LOCK, check_schema, open_transaction, upgrade
 from migrations.schema import WrongSchemaError
+from tests.support.waiting import wait_until
 
 
 async def test_migrations_match_the_table_definitions(database_url: str) -> None:
@@ -54,3 +55,16 @@ def test_invalid_url_is_rejected_without_leaking_it(address: str) -> None:
     with pytest.raises(ValueError, match="write it as") as refused:
         parse_database_url(address)
     assert "secret" not in str(refused.value)
+
+
+@pytest.mark.parametrize("database_url", ["postgres"], indirect=True)
+async def test_upgrade_waits_for_a_long_migration_of_another_process(database_url: str) -> None:
+    database = Database(database_url)
+    long_waits = text("SELECT 1 FROM pg_locks WHERE clock_timestamp() - waitstart > '3.2s'")
+    async with open_transaction(database) as sql:
+        await sql.execute(text(f"SELECT pg_advisory_xact_lock({_LOCK})"))
+        upgrading = asyncio.create_task(upgrade(database))
+        await wait_until(lambda: sql.scalar(long_waits), "it has outlasted the lock timeouts")
+    await upgrading
+    await check_schema(database)
+    await database.close()
