@@ -1,1 +1,1 @@
-"""The load test."""
+"""The load test: see docs/load-testing.md."""

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import time
 from contextlib import ExitStack
+from functools import cached_property
 from pathlib import Path
 from typing import Final, Self
 
@@ -33,17 +34,22 @@ class Installation:
         self.home = home
         if is_durable:
             self.valkey = EmbeddedValkey(home / "valkey")
-            self.postgres = PostgresServer(
-                {"fsync": "on", "synchronous_commit": "on", "full_page_writes": "on"}
-            )
         else:
             self.valkey = EmbeddedValkey(home / "valkey", options={"appendfsync": "no"})
-            self.postgres = PostgresServer()
+        self._is_durable = is_durable
         self.database_url = ""
         self.python = sys.executable
+        self.program = ["-m", "bot.cli"]
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         self._environment: dict[str, str] = {}
         self._stack = ExitStack()
+
+    @cached_property
+    def postgres(self) -> PostgresServer:
+        """Created on first use, which may download PostgreSQL."""
+        if not self._is_durable:
+            return PostgresServer()
+        return PostgresServer({"fsync": "on", "synchronous_commit": "on", "full_page_writes": "on"})
 
     def __enter__(self) -> Self:
         with ExitStack() as stack:
@@ -124,4 +130,4 @@ class Installation:
             process.wait(timeout=60)
 
     def _command(self, command: str) -> list[str]:
-        return [self.python, "-m", "bot.cli", command]
+        return [self.python, *self.program, command]

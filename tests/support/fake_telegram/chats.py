@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Literal
 
@@ -199,6 +199,7 @@ class Chat:
         messages: by message ID.
         ephemeral_messages: messages visible to one member and the bot, by ephemeral ID.
         sent: every text that the bot sent or edited, in order.
+        on_text: called with each message that the bot sends or edits.
         successor: the supergroup that this group migrated to.
     """
 
@@ -223,6 +224,7 @@ class Chat:
         self.messages: dict[int, Message] = {}
         self.ephemeral_messages: dict[int, Message] = {}
         self.sent: list[SentText] = []
+        self.on_text: Callable[[Message], None] = lambda _: None
         self.successor: Chat | None = None
         # Supergroups have their own message IDs. Private chats and basic groups share theirs.
         self._message_ids = telegram.shared_message_ids
@@ -233,6 +235,10 @@ class Chat:
         self.fields |= {"title": title} if kind != "private" else {**owner.to_dict(), **self.fields}
         if is_forum:
             self.fields["is_forum"] = True
+
+    def record_text(self, sent: SentText) -> None:
+        self.sent.append(sent)
+        self.on_text(sent.message)
 
     def create_message(
         self, sender: User | None, text: str = "", entities: Sequence[Json] = ()

@@ -127,8 +127,8 @@ class Methods:
 
     async def _set_webhook(self, parameters: Json) -> bool:
         updates = self._telegram.updates
-        if not str(parameters.get("url", "")).startswith("http://"):  # the real API requires HTTPS
-            raise bad_request("bad webhook: the fake posts to http:// alone")
+        if not str(parameters.get("url", "")).startswith(("https://", "http://")):
+            raise bad_request("bad webhook: the fake posts to HTTPS or, unlike Telegram, to HTTP")
         if "allowed_updates" in parameters:
             updates.allow(parameters["allowed_updates"])
         webhook = Webhook(
@@ -136,6 +136,7 @@ class Methods:
             str(parameters.get("secret_token", "")),
             int(parameters.get("max_connections", 40)),
             self._telegram.webhook_timeout_ms,
+            on_post=updates.report_delivery,
             acknowledge=updates.acknowledge,
             handle_response=self._handle_webhook_response,
         )
@@ -240,7 +241,7 @@ class Methods:
         message.topic = topic
         message.reply_to = reply_to
         message.is_silent = bool(parameters.get("disable_notification"))
-        chat.sent.append(SentText(message, text, message.sent_ms, is_edit=False))
+        chat.record_text(SentText(message, text, message.sent_ms, is_edit=False))
         return message.to_dict()
 
     def _send_ephemeral_message(
@@ -258,7 +259,7 @@ class Methods:
         self._telegram.limits.count(chat)
         message = chat.create_ephemeral_message(self._telegram.bot, answered.sender, text, entities)
         message.html = parameters["text"]
-        chat.sent.append(SentText(message, text, message.sent_ms, is_edit=False))
+        chat.record_text(SentText(message, text, message.sent_ms, is_edit=False))
         return message.to_dict()
 
     async def _edit_message_text(self, parameters: Json) -> Json:
@@ -277,7 +278,7 @@ class Methods:
         message.keyboard = keyboard
         message.html = parameters["text"]
         message.edited_ms = unix_ms()
-        chat.sent.append(SentText(message, text, message.edited_ms, is_edit=True))
+        chat.record_text(SentText(message, text, message.edited_ms, is_edit=True))
         return message.to_dict()
 
     async def _edit_message_reply_markup(self, parameters: Json) -> Json:
@@ -336,7 +337,7 @@ class Methods:
         message = chat.create_message(self._telegram.bot, text, entities)
         message.html = content["message_text"]
         message.keyboard = self._read_keyboard(result, chat)
-        chat.sent.append(SentText(message, text, message.sent_ms, is_edit=False))
+        chat.record_text(SentText(message, text, message.sent_ms, is_edit=False))
         return {"inline_message_id": str(message.id)}
 
     def _problem(self, problem: str, description: str) -> ApiError:

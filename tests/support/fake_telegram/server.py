@@ -23,15 +23,15 @@ _RESET: Final = struct.pack("ii", 1, 0)
 
 
 class Server:
-    """Serves ``telegram`` on loopback to clients that have its token."""
+    """Serves ``telegram`` to clients that have its token."""
 
     def __init__(self, telegram: FakeTelegram) -> None:
         self._telegram = telegram
         self._connections: set[asyncio.Task[None]] = set()
 
-    async def start(self, port: int) -> int:
+    async def start(self, host: str, port: int) -> int:
         """Start listening and return the port."""
-        self._listener = await asyncio.start_server(self._serve, "127.0.0.1", port)
+        self._listener = await asyncio.start_server(self._serve, host, port)
         return int(self._listener.sockets[0].getsockname()[1])
 
     async def close(self) -> None:

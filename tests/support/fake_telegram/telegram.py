@@ -26,7 +26,8 @@ class FakeTelegram:
     """An async context manager that serves the Bot API for one bot.
 
     Args:
-        port: a loopback port; 0 picks a free one.
+        port: 0 picks a free one.
+        host: the address to listen on.
         reads_all: turn off privacy mode, in which the bot gets only commands and replies.
         is_unlimited: turn off rate limits.
         webhook_timeout_ms: the timeout of a webhook request.
@@ -50,6 +51,7 @@ class FakeTelegram:
         self,
         port: int = 0,
         *,
+        host: str = "127.0.0.1",
         reads_all: bool = True,
         is_unlimited: bool = False,
         webhook_timeout_ms: int = 60_000,
@@ -75,11 +77,13 @@ class FakeTelegram:
         self.updates = UpdateQueue()
         self.limits = RateLimits(self.problems, is_unlimited=is_unlimited)
         self.methods = Methods(self)
+        self._host = host
         self._port = port
         self._server = Server(self)
 
     async def __aenter__(self) -> Self:
-        self.url = f"http://127.0.0.1:{await self._server.start(self._port)}"
+        port = await self._server.start(self._host, self._port)
+        self.url = f"http://{self._host}:{port}"
         return self
 
     async def __aexit__(

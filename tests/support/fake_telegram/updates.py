@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Container, Iterable
 from itertools import islice, takewhile
 from typing import Final
 
@@ -24,11 +24,13 @@ class UpdateQueue:
     Attributes:
         next_id: the id of the next update; after an idle week Telegram picks a random one.
         webhook: where updates are posted to, if the bot wants that.
+        on_delivery: called with each update when a poll returns it or its post begins.
     """
 
     def __init__(self) -> None:
         self.next_id = next(ids)
         self.webhook: Webhook | None = None
+        self.on_delivery: Callable[[Json], None] = lambda _: None
         self._updates: dict[int, Json] = {}
         self._kinds: frozenset[str] = frozenset()
         self._waiting_poll: asyncio.Future[None] | None = None
@@ -74,7 +76,22 @@ class UpdateQueue:
                     waiting.result()
             finally:
                 waiting.cancel()
-        return list(islice(self._updates.values(), limit))
+        updates = list(islice(self._updates.values(), limit))
+        for update in updates:
+            self.report_delivery(update)
+        return updates
+
+    def report_delivery(self, update: Json) -> None:
+        self.on_delivery(update)
+
+    def drop_from(self, account_ids: Container[int]) -> None:
+        """Drop the unacknowledged updates of these accounts."""
+        for update in list(self._updates.values()):
+            _, content = update.values()
+            if content["from"]["id"] in account_ids:
+                self.acknowledge(update)
+        if self.webhook is not None:
+            self.webhook.keep_only(self._updates)
 
     def end_poll(self, reason: str) -> None:
         """Interrupt a pending long poll with a 409."""

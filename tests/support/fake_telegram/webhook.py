@@ -7,9 +7,10 @@ that isn't answered with 2xx is posted again: first immediately, then with backo
 from __future__ import annotations
 
 import asyncio
+import ssl
 import time
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Container
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -27,10 +28,11 @@ class Webhook:
     """A webhook that the bot has registered.
 
     Args:
-        url: a plain HTTP URL.
+        url: an HTTP or HTTPS URL.
         secret: the secret token, or empty for none.
         max_connections: the maximum number of concurrent requests.
         timeout_ms: the request timeout.
+        on_post: called with each update when its post begins.
         acknowledge: called with each update that got a 2xx response.
         handle_response: called with the body of that response, if any.
     """
@@ -42,16 +44,21 @@ class Webhook:
         max_connections: int,
         timeout_ms: int,
         *,
+        on_post: Callable[[Json], None],
         acknowledge: Callable[[Json], None],
         handle_response: Callable[[bytes], Awaitable[None]],
     ) -> None:
         self.url = url
         self.last_error = ""
         self._address = urlsplit(url)
+        self._tls = None
+        if self._address.scheme == "https":
+            self._tls = ssl.create_default_context()
         headers = f"Host: {self._address.netloc}\r\nContent-Type: application/json\r\n"
         headers += f"X-Telegram-Bot-Api-Secret-Token: {secret}\r\n" if secret else ""
         self._head = f"POST {self._address.path or '/'} HTTP/1.1\r\n{headers}Content-Length: "
         self._timeout_s = timeout_ms / 1_000
+        self._on_post = on_post
         self._acknowledge = acknowledge
         self._handle_response = handle_response
         self._lines: dict[tuple[bool, int], deque[Json]] = {}
@@ -73,6 +80,14 @@ class Webhook:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
+    def keep_only(self, update_ids: Container[int]) -> None:
+        """Drop all other updates, except those in flight."""
+        for updates in self._lines.values():
+            in_flight, *waiting = updates
+            updates.clear()
+            updates.append(in_flight)
+            updates.extend(update for update in waiting if update["update_id"] in update_ids)
+
     async def close(self) -> None:
         """Stop posting. Updates in flight may have arrived but stay unacknowledged."""
         tasks = list(self._tasks)
@@ -92,6 +107,7 @@ class Webhook:
         async with self._free:
             reader, writer = await self._connect()
             self._in_flight[writer] = time.monotonic()
+            self._on_post(update)
             try:
                 writer.write(f"{self._head}{len(body)}\r\n\r\n".encode() + body)
                 status_line, headers, answer = await read_http(reader)
@@ -123,7 +139,8 @@ class Webhook:
             if not reader.at_eof():
                 return reader, writer
             writer.close()
-        return await asyncio.open_connection(self._address.hostname, self._address.port or 80)
+        port = self._address.port or (443 if self._tls else 80)
+        return await asyncio.open_connection(self._address.hostname, port, ssl=self._tls)
 
     async def _post_line(self, line: tuple[bool, int]) -> None:
         updates = self._lines[line]

@@ -10,10 +10,12 @@ from pathlib import Path
 from typing import Any, Final
 
 import yaml
+from dotenv import dotenv_values
 
 from bot.runtime.programs import read_version
 from bot.runtime.valkey import EmbeddedValkey, choose_server
 from bot.settings import PREFIX, Settings
+from tests.support.fake_telegram import FakeTelegram
 
 ROOT: Final = Path(__file__).parents[3]
 SERVICES: Final[dict[str, dict[str, Any]]] = yaml.safe_load(
@@ -47,6 +49,14 @@ def test_only_the_profile_https_listens_outside_the_host() -> None:
     for service in SERVICES.values():
         for port in service.get("ports", ()):
             assert port.startswith("127.0.0.1:") or service["profiles"] == ["https"]
+
+
+def test_load_test_has_its_own_data_and_talks_only_to_the_simulator() -> None:
+    settings = dotenv_values(ROOT / "loadtest/compose.env")
+    command = SERVICES["loadtest"]["entrypoint"]
+    assert settings["CODEMOJEX_TELEGRAM_API"] == f"http://{command[command.index('--listen') + 1]}"
+    assert settings["TELEGRAM_TOKEN"] == FakeTelegram().token
+    assert settings["COMPOSE_PROJECT_NAME"] != "codemojex"
 
 
 def test_mounted_files_exist() -> None:
