@@ -19,7 +19,7 @@ from benchmarks.processes import choose_webhook_settings, find_pids, open_instal
 from engine.store.database import Database
 from engine.store.rooms import find_rooms
 from engine.store.rounds import find_open_rounds
-from tests.support.fake_telegram import Chat, FakeTelegram, User
+from tests.support.fake_telegram import Chat, FakeTelegram
 from tests.support.installation import Installation
 from tests.support.waiting import wait_until
 
@@ -44,28 +44,25 @@ async def _play(installation: Installation, runs: int) -> tuple[list[float], lis
         await asyncio.to_thread(installation.configure, telegram.url, telegram.token, **settings)
         for name in ("bot", "worker"):
             await asyncio.to_thread(installation.start, name)
-        player = telegram.user("Ana")
-        chats = [telegram.supergroup(f"Room {number}", player) for number in range(_AT_ONCE)]
-        guesses = await _open_rounds(Database(installation.database_url), chats, player)
-        await _guess_by_turns(
-            chats, player, guesses, 5
-        )  # warm-up: prepares statements, creates players
+        chats = [telegram.supergroup("Room", telegram.user("Ana")) for _ in range(_AT_ONCE)]
+        guesses = await _open_rounds(Database(installation.database_url), chats)
+        await _guess_by_turns(chats, guesses, 5)  # warm-up: prepares statements, creates players
         for _ in range(runs):
             cpu_s = _sum_cpu_s(installation)
             for chat in chats * 4:
-                await _guess(chat, player, guesses[chat])
+                await _guess(chat, guesses[chat])
             cpu_ms.append((_sum_cpu_s(installation) - cpu_s) / len(chats * 4) * 1000)
             began_s = time.perf_counter()
-            await _guess_by_turns(chats, player, guesses, 15)
+            await _guess_by_turns(chats, guesses, 15)
             per_second.append(len(chats) * 15 / (time.perf_counter() - began_s))
         await asyncio.to_thread(installation.stop)
     return cpu_ms, per_second
 
 
-async def _open_rounds(database: Database, chats: Sequence[Chat], owner: User) -> dict[Chat, str]:
+async def _open_rounds(database: Database, chats: Sequence[Chat]) -> dict[Chat, str]:
     """Open a round in each chat, and return a wrong guess for it."""
     for chat in chats:
-        await chat.send(owner, "/newgame classic 1440")
+        await chat.send(chat.owner, "/newgame classic 1440")
     for chat in chats:
         await chat.wait_for("Be the first")
     async with database.reading() as sql:
@@ -79,20 +76,18 @@ async def _open_rounds(database: Database, chats: Sequence[Chat], owner: User) -
     return guesses
 
 
-async def _guess_by_turns(
-    chats: Sequence[Chat], player: User, guesses: dict[Chat, str], count: int
-) -> None:
+async def _guess_by_turns(chats: Sequence[Chat], guesses: dict[Chat, str], count: int) -> None:
     async def play(chat: Chat) -> None:
         for _ in range(count):
-            await _guess(chat, player, guesses[chat])
+            await _guess(chat, guesses[chat])
 
     await asyncio.gather(*map(play, chats))
 
 
-async def _guess(chat: Chat, player: User, guess: str) -> None:
+async def _guess(chat: Chat, guess: str) -> None:
     """Send a guess, and wait until the chat shows the answer."""
     shown = len(chat.sent)
-    await chat.send(player, guess)
+    await chat.send(chat.owner, guess)
     await wait_until(lambda: len(chat.sent) > shown, "the chat shows the answer")
 
 

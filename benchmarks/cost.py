@@ -162,12 +162,13 @@ class _Version:
         await self._set_log_statement("none")
 
     async def measure_memory(self, users: int) -> None:
+        owners = await self._open_rounds(100)  # enough chats to stay below the pace of each
         before_mb = self._read_memory_mb()
         for _ in range(users // 1_000):
             players = []
             for number in range(1_000):
                 user = self._telegram.user(f"Visitor {self._guesses + number}")
-                players.append(replace(self._players[number % _CHATS], user=user))
+                players.append(replace(owners[number % len(owners)], user=user))
             await self._guess_together(players, Player.type_guess)
         for name, after_mb in self._read_memory_mb().items():
             self.samples[_Metric(f"memory of the {name}", "MB", "200")].append(before_mb[name])
@@ -176,17 +177,18 @@ class _Version:
 
     async def _open_rounds(self, count: int) -> list[Player]:
         """Open a round in each of ``count`` new groups. Return their owners."""
-        owner = self._telegram.user("Owner")
-        chats = [self._telegram.supergroup("Room", owner) for _ in range(count)]
+        chats = [
+            self._telegram.supergroup("Room", self._telegram.user("Owner")) for _ in range(count)
+        ]
         for chat in chats:
-            await _wait_for_answer(chat, chat.send(owner, "/newgame normal 60"))
+            await _wait_for_answer(chat, chat.send(chat.owner, "/newgame normal 60"))
         async with self._database.reading() as sql:
             rooms = await find_rooms_and_rounds(sql, [(chat.id, 0) for chat in chats])
         owners = []
         for chat in chats:
             round_ = rooms[chat.id, 0].round
             assert round_ is not None
-            owners.append(Player(owner, chat, round_))
+            owners.append(Player(chat.owner, chat, round_))
         return owners
 
     async def _guess_one_by_one(self, players: Sequence[Player], guess: Action) -> None:

@@ -22,6 +22,8 @@ from tests.support.installation import Installation
 
 _PLAYERS: Final = 500
 _MAX_WAIT_S: Final = 60
+_REFILL_S: Final = 5
+"""Lets the chat's token bucket refill, so that each burst is measured by itself."""
 
 
 @dataclass(slots=True)
@@ -75,7 +77,9 @@ async def _play(installation: Installation, runs: int) -> _Waits:
             for guesser in players[100:110]:
                 waits.scores_alone += await taps.guess_together([guesser])
             waits.of_60_at_once += await taps.tap_together(players[:60])
+            await asyncio.sleep(_REFILL_S)
             waits.scores_of_60_at_once += await taps.guess_together(players[:60])
+            await asyncio.sleep(_REFILL_S)
             waits.of_300_at_once += await taps.tap_together(players[:300])
             waits.of_500_in_5_s += await taps.tap_together(players, seconds=5)
         webhook = telegram.updates.webhook
@@ -108,5 +112,6 @@ class _Taps:
         await asyncio.sleep(delay_s)
         began_at = time.perf_counter()
         press = await self._chat.press(player, self._board, label)
-        await asyncio.wait_for(press.answer, _MAX_WAIT_S)
+        toast = await asyncio.wait_for(press.answer, _MAX_WAIT_S)
+        assert "can't keep up" not in toast, "the press was refused"
         return (time.perf_counter() - began_at) * 1_000

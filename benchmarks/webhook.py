@@ -25,8 +25,9 @@ from engine.store.tables import guesses
 from tests.support.fake_telegram import Chat, FakeTelegram
 from tests.support.installation import Installation
 
-_CHATS: Final = 100
-_PLAYERS: Final = 5
+_CHATS: Final = 400
+"""Enough chats to stay below the pace of each."""
+_PLAYERS: Final = 2 * _CHATS
 _CONNECTIONS: Final = 100
 _UNBOUNDED: Final = {"CODEMOJEX_ROOM_CAP": "1000000", "CODEMOJEX_PLAYER_CAP": "1000000"}
 
@@ -59,7 +60,7 @@ async def _play(installation: Installation, runs: int, size: int) -> dict[str, l
         await asyncio.to_thread(installation.start, "bot")
         load = await _Load.prepare(telegram, Database(installation.database_url))
         bot = installation.processes["bot"].pid
-        await load.post(load.guess(_CHATS * _PLAYERS))  # warm-up: creates the players
+        await load.post(load.guess(_PLAYERS))  # warm-up: creates the players
         for _ in range(runs):
             updates = load.guess(size)
             results["parse_us"].append(_parse_us(updates[:2_000]))
@@ -93,10 +94,9 @@ class _Load:
     @classmethod
     async def prepare(cls, telegram: FakeTelegram, database: Database) -> _Load:
         """Open a round in each chat."""
-        owner = telegram.user("Ana")
-        chats = [telegram.supergroup(f"Room {number}", owner) for number in range(_CHATS)]
+        chats = [telegram.supergroup("Room", telegram.user("Owner")) for _ in range(_CHATS)]
         for chat in chats:
-            await chat.send(owner, "/newgame classic 1440")
+            await chat.send(chat.owner, "/newgame classic 1440")
         await telegram.updates.wait_until_acknowledged()
         async with database.reading() as sql:
             rooms = await find_rooms(sql, [(chat.id, 0) for chat in chats])
@@ -114,7 +114,7 @@ class _Load:
         chats = list(self._wrong)
         for number in range(self._sent, self._sent + count):
             chat = chats[number % _CHATS]
-            player = self._players[number // _CHATS % _PLAYERS]
+            player = self._players[number % _PLAYERS]
             message = chat.create_message(player, self._wrong[chat])
             updates.append({"update_id": number, "message": message.to_dict()})
         self._sent += count

@@ -10,6 +10,9 @@ from tenacity import AsyncRetrying, RetryCallState, retry_if_exception, wait_ran
 
 MAX_BACKOFF_S: Final = 2
 """The longest wait for one of our own servers. A failover takes only a few seconds."""
+_LOGGED_FAILURES: Final = 3
+_LOG_EVERY: Final = 30
+"""After the first failures only some are logged, so that a long outage cannot fill the disk."""
 
 _log = structlog.get_logger(__name__)
 
@@ -31,6 +34,8 @@ def retry_forever(
         await is_set_within(stop or asyncio.Event(), seconds)
 
     def log_failure(state: RetryCallState) -> None:
+        if state.attempt_number > _LOGGED_FAILURES and state.attempt_number % _LOG_EVERY:
+            return
         error = state.outcome.exception() if state.outcome else None
         summary = str(error).partition("\n")[0]  # SQLAlchemy appends the whole statement
         reason = f"{type(error).__name__}: {summary}"

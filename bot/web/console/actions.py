@@ -79,6 +79,8 @@ async def run_action(services: Services, operator: Operator, form: ActionForm) -
         case Verb.DRAIN:
             for room in await _find_remaining_rooms(services, form):
                 await actions.drain(services, operator, room, form.player)
+                if form.player is None:
+                    await actions.drain_inbox(services, operator, room)
         case Verb.REDRIVE:
             await actions.redrive(services, operator, form.rooms)
         case Verb.DELETE_DEAD:
