@@ -21,6 +21,7 @@ from bot.errors import ProgramError
 from bot.runtime.programs import CondaPackage, InstallError, read_version
 
 VALKEY: Final = CondaPackage("valkey-server", "9.*", Path(__file__).with_name("valkey.lock"))
+SNAPSHOT: Final = "dump.rdb"
 
 _MIN_MAJOR_VERSION: Final = 7  # the first with flags in Lua scripts
 _GUARD: Final = Path(__file__).with_name("valkey_guard.py")
@@ -161,7 +162,7 @@ def save_snapshot(data_dir: Path, url: str) -> Path:
             time.sleep(_POLL_S)
     if state["rdb_last_bgsave_status"] != "ok":
         raise ProgramError(f"the embedded Valkey can't write to {data_dir}; is the disk full?")
-    return data_dir / "dump.rdb"
+    return data_dir / SNAPSHOT
 
 
 def place_snapshot(data_dir: Path, snapshot: IO[bytes]) -> None:

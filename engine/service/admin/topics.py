@@ -30,8 +30,8 @@ async def restrict_to_topic(services: Services, request: Request) -> Outcome | R
             return Refusal(Reason.NO_TOPICS)
         if room.only_thread == room.thread:
             await save_only_thread(sql, room.chat, None)
-            return AdminAction("topics_opened", request.name)
+            return AdminAction("topics_opened", request.name, account_ref=request.account_ref)
         await save_only_thread(sql, room.chat, room.thread)
-        return AdminAction("topic_chosen", request.name)
+        return AdminAction("topic_chosen", request.name, account_ref=request.account_ref)
 
     return await run_room_command(services, request, change)

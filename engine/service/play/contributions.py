@@ -6,6 +6,7 @@ from dataclasses import replace
 from engine.game.messages import Contribution, OutgoingMessage, RoundOver
 from engine.game.narrowing import PlayedGuess, measure_halvings
 from engine.game.rules import find_size
+from engine.ids import PlayerId
 from engine.service.core.context import Services
 from engine.service.play.miniapp_views import MAX_LISTED_GUESSES
 from engine.store.guesses import list_oldest_guesses
@@ -31,7 +32,7 @@ async def add_contributions(services: Services, message: OutgoingMessage) -> Out
     contributions = []
     for player in sorted(halvings, key=lambda player: -halvings[player]):
         percent = round(100 * halvings[player] / total)
-        contributions.append(Contribution(names[player], percent))
+        contributions.append(Contribution(names[player], percent, player=PlayerId(player)))
     message = replace(message, content=replace(over, contributions=tuple(contributions)))
     if contributions:
         async with services.database.autocommit() as sql:

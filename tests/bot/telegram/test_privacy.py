@@ -73,6 +73,15 @@ async def test_deleted_player_leaves_no_trace_in_sql_or_redis(
         await group.wait_for("🥇 \u2068👤")
 
 
+async def test_reading_groups_can_be_switched_off_later(
+    telegram: FakeTelegram, run_bot: RunBot
+) -> None:
+    async with run_bot():
+        await wait_until(lambda: telegram.reads_all, "privacy mode is off")
+    async with run_bot(read_groups=False):
+        await wait_until(lambda: not telegram.reads_all, "privacy mode is on")
+
+
 async def _dump(database: Database, redis: Redis) -> str:
     """Dump all SQL rows and Redis values, one per line."""
     lines = []

@@ -166,7 +166,8 @@ class Methods:
     async def _set_my_settings(self, parameters: Json) -> bool:
         """Change the settings that are named, and leave the others."""
         telegram = self._telegram
-        telegram.reads_all = parameters.pop("can_read_all_group_messages", telegram.reads_all)
+        reads_all = parameters.pop("can_read_all_group_messages", telegram.reads_all)
+        telegram.reads_all = reads_all in {True, "true"}
         telegram.supports_guests = parameters.pop(
             "supports_guest_queries", telegram.supports_guests
         )

@@ -1,0 +1,48 @@
+import pytest
+from telegram import Update
+
+from bot.commands import reduce_input
+from bot.telegram.inbound.allow_list import reduce_update
+
+
+@pytest.mark.parametrize(
+    ("text", "in_group", "in_private"),
+    [
+        ("see you at 8 🍎🍐🍊🍋", None, "_"),
+        ("😂😭😂😭", None, "😂😭😂😭"),
+        ("🔥🔥🔥", None, "🔥🔥🔥"),
+        ("🍎 🍐 🍊 😂!", "🍎🍐🍊😂", "🍎🍐🍊😂"),
+        ("/ban Ben", None, "_"),
+        ("/help@other_bot", None, None),
+    ],
+)
+def test_only_possible_guesses_are_kept(
+    text: str, in_group: str | None, in_private: str | None
+) -> None:
+    assert reduce_input(text, "our_bot", is_private=False) == in_group
+    assert reduce_input(text, "our_bot", is_private=True) == in_private
+
+
+@pytest.mark.parametrize(
+    ("text", "kept"),
+    [
+        ("/pause@Our_Bot I am at the doctor", "/pause@Our_Bot _"),
+        ("/newgame  Easy\n10 for Ben", "/newgame Easy 10 _"),
+        ("/daily 9:00 New York", "/daily 9:00 New York"),
+        ("/daily 9 is when I wake up", "/daily 9 _"),
+        ("/language pt-br", "/language pt-br"),
+        ("/g 🍎 🍐", "/g 🍎🍐"),
+    ],
+)
+def test_commands_keep_only_their_options(text: str, kept: str) -> None:
+    assert reduce_input(text, "our_bot", is_private=False) == kept
+
+
+def test_command_keeps_the_id_of_the_author_that_it_replies_to() -> None:
+    location = {"message_id": 1, "date": 1, "chat": {"id": -1, "type": "group"}}
+    replied = location | {"text": "hi", "from": {"id": 2, "is_bot": False, "first_name": "Ben"}}
+    command = location | {"text": "/me", "reply_to_message": replied}
+    reduced = reduce_update({"update_id": 1, "message": command}, "our_bot")
+    parsed = Update.de_json(reduced).to_dict()["message"]["reply_to_message"]
+    assert parsed["from"] == {"id": 2, "is_bot": False, "first_name": ""}
+    assert "text" not in parsed
