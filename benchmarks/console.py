@@ -66,21 +66,18 @@ async def _measure(installation: Installation, runs: int) -> list[Figure]:
         installation.configure(telegram.url, telegram.token, CODEMOJEX_LISTEN=_LISTEN)
         await asyncio.to_thread(installation.start, "bot")
         settings = Settings.model_construct(telegram_token=SecretStr(telegram.token))
-        grant = Grant("Olga", is_reader=False, expires_s=int(time.time()) + VALID_S)
         page = await browser.new_page()
-        await page.goto(f"{_ADDRESS}enter#{grant.to_token(settings.signing_key)}")
-        await page.wait_for_url(_ADDRESS)
-        figures = await _time_opening(page, "no rooms", "", runs)
+        figures = await _time_opening(page, settings, "no rooms", "", runs)
         redis_url = installation.valkey.url
         async with open_services(settings, redis_url, installation.database_url) as services:
             async with services.database.transaction() as sql:
                 for statement in _FILL:
                     await sql.execute(text(statement))
-            figures += await _time_opening(page, "10,000 idle rooms", "", runs)
+            figures += await _time_opening(page, settings, "10,000 idle rooms", "", runs)
             await _make_all_busy(services)
-        figures += await _time_opening(page, "10,000 busy rooms", "", runs)
+        figures += await _time_opening(page, settings, "10,000 busy rooms", "", runs)
         figures += await _time_opening(
-            page, "a search in 10,000 busy rooms", "?search=chat+77", runs
+            page, settings, "a search in 10,000 busy rooms", "?search=chat+77", runs
         )
         await asyncio.to_thread(installation.stop)
     return figures
@@ -96,7 +93,13 @@ async def _make_all_busy(services: Services) -> None:
         await record_scored_counts(services)
 
 
-async def _time_opening(page: Page, what: str, query: str, runs: int) -> list[Figure]:
+async def _time_opening(
+    page: Page, settings: Settings, what: str, query: str, runs: int
+) -> list[Figure]:
+    # Each series gets a new link, because a link has a rate limit.
+    grant = Grant("Olga", is_reader=False, expires_s=int(time.time()) + VALID_S)
+    await page.goto(f"{_ADDRESS}enter#{grant.to_token(settings.signing_key)}")
+    await page.wait_for_url(_ADDRESS)
     answers_ms = []
     paints_ms = []
     for _ in range(runs):

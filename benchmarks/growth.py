@@ -63,8 +63,11 @@ class _PlayedRound:
         await read_profile(self.room.services, self.room.location, ANA)
 
     async def open_page(self) -> None:
+        async def has_departed() -> bool:
+            return False
+
         feed = RoomFeed(self.room.services)
-        async with aclosing(feed.watch(self.round.room, self.player)) as events:
+        async with aclosing(feed.watch(self.round.room, self.player, has_departed)) as events:
             await anext(events)
 
     async def update_page(self) -> None:

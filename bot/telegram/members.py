@@ -2,21 +2,59 @@
 
 from typing import Final
 
+from async_lru import alru_cache
 from telegram import Bot, ChatMember, ChatMemberRestricted
 from telegram.error import TelegramError
 
+from bot.quotas import Quota
+from engine.ids import ChatId
+from engine.service.core.context import Services
+from engine.service.core.departures import forget_departure, read_departure_ms
+from engine.service.core.metrics import Rejection
+
 _TIMEOUT_S: Final = 3
+_CACHE_S: Final = 60
+_FRESH_DEPARTURE_MS: Final = 2 * _CACHE_S * 1_000
+"""For this long, a cached answer of Telegram may be older than the departure."""
 
 
-async def has_left(bot: Bot, chat_ref: int, account_ref: int) -> bool:
-    """Return whether Telegram confirms that an account is not in a chat.
+class Members:
+    """Membership look-ups, cached for a minute and limited per account."""
 
-    Returns False if the lookup fails, which is common where the bot is not an admin.
-    """
-    try:
-        member = await bot.get_chat_member(chat_ref, account_ref, read_timeout=_TIMEOUT_S)
-    except TelegramError:
+    def __init__(self, services: Services, bot: Bot) -> None:
+        self._services = services
+        self._bot = bot
+        self._quota = Quota("10 per minute", services.metrics, Rejection.MEMBER_LOOKUPS)
+        self._look_up = alru_cache(maxsize=10_000, ttl=_CACHE_S)(self._ask_if_member)
+
+    async def has_left(self, chat: ChatId, chat_ref: int, account_ref: int) -> bool:
+        """Return whether an update or a look-up says that an account is not in a chat.
+
+        Raises:
+            QuotaExceededError: the account has caused too many look-ups.
+        """
+        services = self._services
+        left_ms = await read_departure_ms(services, chat, account_ref)
+        if left_ms is None:
+            return await self._look_up(chat_ref, account_ref) is False
+        if services.clock.now_ms() - left_ms < _FRESH_DEPARTURE_MS:
+            return True
+        if not await self._look_up(chat_ref, account_ref):
+            return True
+        await forget_departure(services, chat_ref, account_ref)  # no update reported the return
         return False
+
+    async def _ask_if_member(self, chat_ref: int, account_ref: int) -> bool | None:
+        """Return None if the look-up fails, which is common where the bot is not an admin."""
+        self._quota.spend(account_ref)
+        try:
+            member = await self._bot.get_chat_member(chat_ref, account_ref, read_timeout=_TIMEOUT_S)
+        except TelegramError:
+            return None
+        return is_in_chat(member)
+
+
+def is_in_chat(member: ChatMember) -> bool:
     if isinstance(member, ChatMemberRestricted):
-        return not member.is_member
-    return member.status in {ChatMember.LEFT, ChatMember.BANNED}
+        return member.is_member
+    return member.status not in {ChatMember.LEFT, ChatMember.BANNED}

@@ -17,6 +17,7 @@ class Verb(StrEnum):
     DRAIN = "drain"
     REDRIVE = "redrive"
     DELETE_DEAD = "delete dead"
+    REVOKE = "revoke"
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +28,7 @@ class Operator:
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """``target`` is the ID of a room, ``plan NAME`` or ``all rooms``.
+    """``target`` is the ID of a room, ``plan NAME``, ``all rooms``, or names console links.
 
     ``player`` is set if a drain deleted only the guesses of this player.
     """

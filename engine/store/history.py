@@ -47,6 +47,12 @@ async def list_history(
     return [_build_entry(row) for row in await sql.execute(query)]
 
 
+async def has_action_since(sql: Connection, targets: list[str], since_ms: int) -> bool:
+    query = select(history.c.id).where(history.c.target.in_(targets), history.c.at_ms >= since_ms)
+    found = await sql.execute(query.limit(1))
+    return found.first() is not None
+
+
 def _build_entry(row: Row[Any]) -> HistoryEntry:
     before = json.loads(row.before)
     after = json.loads(row.after)

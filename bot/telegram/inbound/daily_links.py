@@ -10,9 +10,10 @@ from typing import Final
 
 from telegram import Bot
 
+from bot.quotas import QuotaExceededError
 from bot.signing import sign
 from bot.telegram.links import TODAY, link_start
-from bot.telegram.members import has_left
+from bot.telegram.members import Members
 from engine.game.days import day_of
 from engine.game.messages import Reason, Refusal
 from engine.ids import CHAT, ChatId
@@ -28,6 +29,7 @@ class DailyLinks:
     def __init__(self, services: Services, bot: Bot) -> None:
         self._services = services
         self._bot = bot
+        self._members = Members(services, bot)
 
     async def write(self, request: Request) -> str:
         """Build the link for a group member who pressed *Today's code*."""
@@ -49,14 +51,18 @@ class DailyLinks:
             return await refuse(self._services, request, Refusal(Reason.LINK_OF_ANOTHER))
         if int(day) != day_of(self._services.clock.now_ms()):
             return await refuse(self._services, request, Refusal(Reason.OLD_LINK))
-        chat = ChatId(CHAT + digits)
+        return await self._open_for_chat(request, ChatId(CHAT + digits))
+
+    async def _open_for_chat(self, request: Request, chat: ChatId) -> Outcome | Refusal:
         chat_ref = await read_chat_ref(self._services, chat)
         account_ref = request.account_ref
-        if (
-            chat_ref is None
-            or account_ref is None
-            or await has_left(self._bot, chat_ref, account_ref)
-        ):
+        if chat_ref is None or account_ref is None:
+            return await refuse(self._services, request, Refusal(Reason.LEFT_CHAT))
+        try:
+            has_left = await self._members.has_left(chat, chat_ref, account_ref)
+        except QuotaExceededError:
+            return await open_daily(self._services, request)  # it won't count for this group
+        if has_left:
             return await refuse(self._services, request, Refusal(Reason.LEFT_CHAT))
         return await open_daily(self._services, request, chat)
 

@@ -3,35 +3,49 @@
 import asyncio
 import json
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
-from functools import partial
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import suppress
+from functools import lru_cache, partial
+from http import HTTPStatus
+from pathlib import Path
 from typing import Final
 
 import structlog
 from starlette.datastructures import MutableHeaders, QueryParams
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, RedirectResponse, Response, StreamingResponse
-from starlette.routing import Mount, Route, Router
-from starlette.staticfiles import StaticFiles
-from starlette.types import Message, Receive, Scope, Send
+from starlette.responses import HTMLResponse, RedirectResponse, Response
+from starlette.routing import Route, Router
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from bot.quotas import Quota, QuotaExceededError
 from bot.settings import Settings
-from bot.web.console.access import Grant, open_session, read_grant, require_navigation
+from bot.web.assets import AssetFolder
+from bot.web.console.access import (
+    Grant,
+    close_session,
+    open_session,
+    read_grant,
+    require_navigation,
+)
 from bot.web.console.actions import run_action
 from bot.web.console.queries import ActionForm, parse
 from bot.web.console.rendering import Trends, hash_style, load_templates
 from bot.web.console.views import Context, Views
+from bot.web.streams import EventStreams
 from engine.game.operations import Operator, Verb
 from engine.retries import is_set_within
 from engine.service.core.context import Services
-from engine.service.core.errors import describe_error, is_outage
+from engine.service.core.errors import SERVER_ERRORS, describe_error, is_outage
 from engine.service.core.limits import BadLimitError
+from engine.service.core.metrics import Rejection
 from engine.service.core.requests import UnknownRoomError
 from engine.service.operators.actions import UnknownPlanError
+from engine.service.operators.revocations import is_link_revoked, revoke_link
 
 View = Callable[[QueryParams], Awaitable[Context]]
 
+_REQUEST_RATE: Final = "60 per 30 seconds"
 _REFRESH_S: Final = 1
 _MAX_INTERVAL_S: Final = 5
 _POLICY: Final = (
@@ -43,7 +57,6 @@ _HEADERS: Final = {
     "cross-origin-opener-policy": "same-origin",  # see ``require_navigation``
     "referrer-policy": "no-referrer",
     "x-content-type-options": "nosniff",
-    "x-accel-buffering": "no",
 }
 
 _log = structlog.get_logger(__name__)
@@ -60,6 +73,11 @@ class Console:
         self._templates = load_templates()
         policy = _POLICY.format(style_hash=hash_style(self._templates))
         self._headers = {**_HEADERS, "content-security-policy": policy}
+        self._requests = Quota(_REQUEST_RATE, services.metrics, Rejection.CONSOLE_RATE)
+        self._streams = EventStreams(services.metrics)
+        self._files = AssetFolder(Path(__file__).parent / "static")
+        self._sign_in_page = self._render("enter.html")
+        self._render_problem_once = lru_cache(maxsize=64)(self._render_problem)
         views = Views(services, settings.default_limits)
         self._views = views
         routes = [
@@ -73,7 +91,8 @@ class Console:
             Route("/history", partial(self._show, "history.html", views.read_history)),
             Route("/confirm", self._show_confirmation),
             Route("/run", self._run_confirmed_action, methods=["POST"]),
-            Mount("/static", StaticFiles(packages=[("bot.web.console", "static")])),
+            Route("/sign-out", self._sign_out, methods=["GET", "POST"]),
+            Route("/static/{name}", self._send_file),
         ]
         self._router = Router(routes, redirect_slashes=False)
 
@@ -81,43 +100,83 @@ class Console:
         request = Request(scope)
         send = partial(_send_with_headers, send, self._headers)
         try:
-            if request.method != "GET":
+            if request.method != "GET" and not scope["path"].endswith("/sign-out"):
                 read_grant(self._key, request).require_write_access()
             await self._router(scope, receive, send)
         except Exception as error:  # noqa: BLE001 - ``_explain`` logs bugs
             problem = _explain(error)
-            page = self._render("problem.html", problem=problem, method=request.method)
-            response = HTMLResponse(page, problem.status_code)
+            if problem.status_code == HTTPStatus.UNAUTHORIZED:
+                self._services.metrics.count_rejection(Rejection.BAD_CREDENTIALS)
+            page = self._render_problem_once(problem.status_code, problem.detail, request.method)
+            response = HTMLResponse(page, problem.status_code, problem.headers)
             await response(scope, receive, send)
 
     def _render(self, template: str, /, **context: object) -> str:
         return self._templates.get_template(template).render(context)
 
+    def _render_problem(self, status: int, detail: str, method: str) -> str:
+        return self._render("problem.html", problem=HTTPException(status, detail), method=method)
+
+    async def _authenticate(self, request: Request) -> Grant:
+        grant = read_grant(self._key, request)
+        self._requests.spend(grant.issued_ms)
+        await self._refuse_revoked(grant)
+        return grant
+
+    async def _refuse_revoked(self, grant: Grant) -> None:
+        if await is_link_revoked(self._services, grant.issued_ms):
+            raise HTTPException(401, "Your link was revoked.")
+
+    async def _send_file(self, request: Request) -> Response:
+        return self._files.respond(request, {})
+
     async def _show_sign_in(self, _request: Request) -> Response:
-        return HTMLResponse(self._render("enter.html"))
+        return HTMLResponse(self._sign_in_page)
 
     async def _open_session(self, request: Request) -> Response:
-        return open_session(self._key, request, is_https=self._is_https)
+        """Exchange the Authorization header, which other sites can't send, for a cookie."""
+        token = request.headers.get("authorization", "").removeprefix("Bearer ")
+        grant = Grant.from_token(self._key, token)
+        self._requests.spend(grant.issued_ms)
+        with suppress(*SERVER_ERRORS):  # the next page checks again, and explains the outage
+            await self._refuse_revoked(grant)
+        return open_session(token, is_https=self._is_https)
+
+    async def _sign_out(self, request: Request) -> Response:
+        """Ask for confirmation. Then revoke the link, because the cookie is a copy of it."""
+        grant = await self._authenticate(request)
+        if request.method != "POST":
+            require_navigation(request)
+            form_token = grant.to_form_token(self._key)
+            return HTMLResponse(self._render("sign_out.html", grant=grant, form_token=form_token))
+        fields = QueryParams(await request.body())
+        grant.check_form_token(self._key, fields.get("form_token", ""))
+        await revoke_link(self._services, Operator(grant.name, "page"), grant.issued_ms)
+        response = HTMLResponse(self._render("sign_out.html"))
+        close_session(response)
+        return response
 
     async def _show(self, template: str, view: View, request: Request) -> Response:
-        grant = read_grant(self._key, request)
+        grant = await self._authenticate(request)
         context = await view(request.query_params)
         return HTMLResponse(self._render(template, grant=grant, trends=Trends(), **context))
 
-    async def _stream(self, template: str, view: View, request: Request) -> Response:
-        grant = read_grant(self._key, request)
+    async def _stream(self, template: str, view: View, request: Request) -> ASGIApp:
+        grant = await self._authenticate(request)
         events = self._render_events(template, view, request.query_params, grant)
-        return StreamingResponse(events, media_type="text/event-stream")
+        return self._streams.respond(grant.issued_ms, events)
 
     async def _render_events(
         self, template: str, view: View, parameters: QueryParams, grant: Grant
-    ) -> AsyncIterator[str]:
-        """Yield the page's live HTML as server-sent events until the link expires."""
+    ) -> AsyncGenerator[str, None]:
+        """Yield the page's live HTML as server-sent events while the link is valid."""
         trends = Trends()
         interval_s: float = _REFRESH_S
         while not await is_set_within(self._stop, interval_s) and not grant.is_expired:
             started_s = time.monotonic()
             try:
+                if await is_link_revoked(self._services, grant.issued_ms):
+                    return
                 context = await view(parameters)
             except Exception as error:  # noqa: BLE001 - ``_explain`` logs bugs
                 html = self._render("problem_live.html", problem=_explain(error))
@@ -129,7 +188,7 @@ class Console:
             interval_s = min(max(_REFRESH_S, 10 * spent_s), _MAX_INTERVAL_S)
 
     async def _show_confirmation(self, request: Request) -> Response:
-        grant = read_grant(self._key, request)
+        grant = await self._authenticate(request)
         grant.require_write_access()
         require_navigation(request)
         context = await self._views.read_confirmation(request.query_params)
@@ -137,7 +196,7 @@ class Console:
         return HTMLResponse(self._render("confirm.html", grant=grant, **context))
 
     async def _run_confirmed_action(self, request: Request) -> Response:
-        grant = read_grant(self._key, request)
+        grant = await self._authenticate(request)
         fields = QueryParams(await request.body())
         grant.check_form_token(self._key, fields.get("form_token", ""))
         form = parse(ActionForm, fields)
@@ -159,6 +218,8 @@ def _explain(error: Exception) -> HTTPException:
     """Convert an error to an HTTP status and message. Log outages and bugs."""
     if isinstance(error, HTTPException):
         return error
+    if isinstance(error, QuotaExceededError):
+        return HTTPException(429, str(error), {"retry-after": str(error.retry_after_s)})
     if isinstance(error, (UnknownRoomError, UnknownPlanError)):
         return HTTPException(404, str(error))
     if isinstance(error, BadLimitError):

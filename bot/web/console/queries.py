@@ -10,11 +10,19 @@ from starlette.exceptions import HTTPException
 from engine.game.operations import RoomFilter, RoomKind, Verb
 from engine.ids import ACTION, PLAYER, ROOM, ActionId, PlayerId, RoomId, check
 
+
+def _check_room_verb(verb: Verb) -> Verb:
+    if verb is Verb.REVOKE:
+        raise ValueError("this action does not apply to rooms")
+    return verb
+
+
 _Room = Annotated[RoomId, AfterValidator(partial(check, kind=ROOM))]
 _Player = Annotated[PlayerId, AfterValidator(partial(check, kind=PLAYER))]
 _Action = Annotated[ActionId, AfterValidator(partial(check, kind=ACTION))]
 # PostgreSQL rejects text that contains NUL.
 _Text = Annotated[str, StringConstraints(strip_whitespace=True, pattern=r"^[^\x00]*$")]
+_RoomVerb = Annotated[Verb, AfterValidator(_check_room_verb)]
 
 M = TypeVar("M", bound=BaseModel)
 
@@ -40,7 +48,7 @@ class HistoryQuery(BaseModel):
 class ActionQuery(RoomsQuery):
     """An action to confirm. If ``room`` is None, it applies to all rooms matching the filter."""
 
-    verb: Verb
+    verb: _RoomVerb
     room: _Room | None = None
     player: _Player | None = None
 
@@ -51,7 +59,7 @@ class ActionForm(BaseModel):
     An empty limit or plan stays as it is.
     """
 
-    verb: Verb
+    verb: _RoomVerb
     rooms: Annotated[list[_Room], BeforeValidator(lambda text: text.split())]
     player: _Player | None = None
     ceiling: _Text = ""

@@ -7,7 +7,7 @@ guesses it has not seen. Slow readers skip intermediate states.
 import asyncio
 import json
 import time
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, fields, replace
 from typing import Any, Final
@@ -41,6 +41,8 @@ _log = structlog.get_logger(__name__)
 class _Reader:
     """A connected client, and how many of a round's guesses it has received."""
 
+    player: PlayerId
+    may_have_departed: bool = True
     has_update: asyncio.Event = field(default_factory=asyncio.Event)
     round: RoundId | None = None
     guesses: int = 0
@@ -144,23 +146,39 @@ class RoomFeed:
     async def _listen(self, stop: asyncio.Event) -> None:
         """Subscribe to changes and handle them, until ``stop`` or an error of the connection."""
         async with self._services.redis.pubsub() as channel:
-            await channel.subscribe(redis_keys.CHANGES)
+            await channel.subscribe(redis_keys.CHANGES, redis_keys.DEPARTED_PLAYERS)
             for room in self._rooms.values():
                 room.changed.set()  # it may have changed before the subscription
+                for reader in room.readers:
+                    reader.may_have_departed = True
             heard_at = time.monotonic()
             while not stop.is_set():
                 message = await channel.get_message(timeout=0.5)
                 silence_s = time.monotonic() - heard_at
                 if message is not None:
                     heard_at = time.monotonic()
-                    if message["type"] == "message":
-                        self._handle_change(message["data"])
+                    self._handle_message(message)
                 elif silence_s > _SILENCE_S:
                     # A firewall can drop a connection silently, along with the pool's idle ones.
                     await reset_pools(self._services.redis)
                     raise TimeoutError
                 elif silence_s > _SILENCE_S / 2:
                     await channel.ping()
+
+    def _handle_message(self, message: dict[str, Any]) -> None:
+        if message["type"] != "message":
+            return
+        if message["channel"].decode() == redis_keys.CHANGES:
+            self._handle_change(message["data"])
+        else:
+            self._handle_departure(PlayerId(message["data"].decode()))
+
+    def _handle_departure(self, player: PlayerId) -> None:
+        for room in self._rooms.values():
+            for reader in room.readers:
+                if reader.player == player:
+                    reader.may_have_departed = True
+                    room.changed.set()
 
     def _handle_change(self, data: bytes) -> None:
         rooms, scored = json.loads(data)
@@ -178,12 +196,17 @@ class RoomFeed:
         finally:
             self._awaited.pop(request_id, None)
 
-    async def watch(self, room_id: RoomId, player: PlayerId) -> AsyncGenerator[bytes, None]:
-        """Yield the room's state after each change, and keep-alive comments in between."""
+    async def watch(
+        self, room_id: RoomId, player: PlayerId, has_departed: Callable[[], Awaitable[bool]]
+    ) -> AsyncGenerator[bytes, None]:
+        """Yield the room's state after each change, and keep-alive comments in between.
+
+        Ends if ``has_departed``, which is asked at the start and when the player leaves any chat.
+        """
         room = self._rooms.setdefault(room_id, _WatchedRoom())
         if room.following is None:
             room.following = asyncio.create_task(self._follow(room_id, room))
-        reader = _Reader()
+        reader = _Reader(player)
         room.readers.add(reader)
         if room.view is not None:
             reader.has_update.set()
@@ -193,11 +216,15 @@ class RoomFeed:
                 has_update = await is_set_within(reader.has_update, _KEEP_ALIVE_S)
                 if self._is_closed:
                     return
+                if reader.may_have_departed:
+                    reader.may_have_departed = False
+                    if await has_departed():
+                        return
                 if not has_update:
                     yield b":\n\n"
                     continue
                 reader.has_update.clear()
-                state = await self._take_state(room, reader, player)
+                state = await self._take_state(room, reader)
                 yield self._to_event(state)
         finally:
             room.readers.remove(reader)
@@ -205,11 +232,11 @@ class RoomFeed:
                 room.following.cancel()
                 del self._rooms[room_id]
 
-    async def _take_state(self, room: _WatchedRoom, reader: _Reader, player: PlayerId) -> bytes:
+    async def _take_state(self, room: _WatchedRoom, reader: _Reader) -> bytes:
         if not room.lacks_guesses_for(reader):
             return room.take_update_for(reader)
         view = room.take_view_for(reader)
-        own_view = await add_own_guesses(self._services, view, player)
+        own_view = await add_own_guesses(self._services, view, reader.player)
         return _encode(own_view)
 
     def _to_event(self, state: bytes) -> bytes:

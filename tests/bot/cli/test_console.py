@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 import time
 from pathlib import Path
@@ -11,9 +12,10 @@ import httpx
 import pytest
 
 from bot.web.console.access import Grant
+from engine.service.core.context import Services
 from tests.bot.cli import program
 from tests.bot.conftest import RunBot
-from tests.bot.web.console.client import SETTINGS
+from tests.bot.web.console.client import SETTINGS, make_token, serve_console
 from tests.support.waiting import wait_until
 
 
@@ -61,3 +63,28 @@ async def test_missing_public_url_error_names_the_setting(
     done = await program.run(program_server, tmp_path, {"TELEGRAM_TOKEN": "1:test"}, "console")
     assert (done.code, done.out) == (2, "")
     assert "set CODEMOJEX_LISTEN" in done.error
+
+
+@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+async def test_revoke_ends_links_sessions_and_streams_but_not_later_links(
+    program_server: Popen[str],
+    services: Services,
+    redis_url: str,
+    migrated_database_url: str,
+    tmp_path: Path,
+) -> None:
+    environment = {"REDIS_URL": redis_url, "DATABASE_URL": migrated_database_url}
+    leaked = {"authorization": f"Bearer {make_token()}"}
+    async with serve_console(services) as address, httpx.AsyncClient(base_url=address) as client:
+        await client.get("session", headers=leaked)
+        async with client.stream("GET", "rooms-stream") as stream:
+            assert stream.status_code == 200
+            done = await program.run(program_server, tmp_path, environment, "console", "--revoke")
+            assert done.code == 0, done.error
+            await asyncio.wait_for(stream.aread(), 10)
+        await services.redis.flushall()
+        for path in ("session", "", "room", "dead", "history", "confirm", "room-stream"):
+            assert (await client.get(path, headers=leaked)).status_code == 401, path
+        assert (await client.post("run")).status_code == 401
+        await client.get("session", headers={"authorization": f"Bearer {make_token()}"})
+        assert (await client.get("")).status_code == 200

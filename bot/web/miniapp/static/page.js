@@ -68,13 +68,15 @@ function switchMarking() {
 
 // --- Requests
 
+const explainWait = () => notify(text("too_fast"));
+
 async function guess() {
   if ($("guess").ariaDisabled === "true") return;
   const sent = { keys: state.draft.join(), base: state.base };
   state.sent = sent;
   state.isWaiting = true;
   drawDraft();
-  const { row, text: refusal } = await sendGuess(state.round, state.draft);
+  const { row, text: refusal } = await sendGuess(state.round, state.draft, explainWait);
   if (state.sent === sent) state.isWaiting = false;
   if (refusal) notify(refusal);
   else if (!row.isCounted) notify(text(row.isRight ? "late_right" : "late"));
@@ -86,7 +88,7 @@ async function guess() {
 async function goToNextRound(size) {
   state.isLeaving = true;
   if (state.latest === state.round) {
-    const { text: refusal } = await openRound(size);
+    const { text: refusal } = await openRound(size, explainWait);
     if (refusal) notify(refusal);
   }
   show(state.latest);

@@ -1,0 +1,49 @@
+"""Static content. It needs no account, so it is read and compressed only once."""
+
+import gzip
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+
+_MEDIA_TYPES: Final = {".js": "text/javascript", ".css": "text/css"}
+
+
+class Asset:
+    def __init__(self, content: bytes, media_type: str) -> None:
+        self._content = content
+        self._compressed = gzip.compress(content)
+        self._media_type = media_type
+
+    def respond(self, request: Request, headers: Mapping[str, str]) -> Response:
+        headers = {**headers, "vary": "accept-encoding"}
+        content = self._content
+        if "gzip" in request.headers.get("accept-encoding", ""):
+            headers["content-encoding"] = "gzip"
+            content = self._compressed
+        return Response(content, headers=headers, media_type=self._media_type)
+
+
+class AssetFolder:
+    """The scripts and style sheets of a folder."""
+
+    def __init__(self, folder: Path) -> None:
+        self._assets = {
+            path.name: Asset(path.read_bytes(), _MEDIA_TYPES[path.suffix])
+            for path in folder.iterdir()
+            if path.suffix in _MEDIA_TYPES
+        }
+
+    def respond(self, request: Request, headers: Mapping[str, str]) -> Response:
+        """Respond with the file that the path parameter ``name`` names.
+
+        Raises:
+            HTTPException: 404 if there is no such file.
+        """
+        asset = self._assets.get(request.path_params["name"])
+        if asset is None:
+            raise HTTPException(404)
+        return asset.respond(request, headers)
