@@ -38,16 +38,18 @@ async def write_messages(
     return messages
 
 
-async def enqueue_messages(services: Services, messages: Sequence[OutgoingMessage]) -> None:
+async def enqueue_messages(
+    services: Services, messages: Sequence[OutgoingMessage], *, may_hurry: bool = True
+) -> None:
     """Enqueue committed messages. If Redis is unavailable, ``maintenance`` retries later.
 
-    A reveal or a new board moves its chat to the front and lifts any hold. The messenger still
-    enforces the rate limit.
+    With ``may_hurry``, a reveal or a new board moves its chat to the front and lifts any hold. The
+    messenger still enforces the rate limit.
     """
     if not messages:
         return
     submissions = [
-        Submission(message.chat, message.id, b"", hurry=_goes_first(message.content))
+        Submission(message.chat, message.id, b"", hurry=may_hurry and _goes_first(message.content))
         for message in messages
     ]
     try:

@@ -1,9 +1,10 @@
 from __future__ import annotations
 
 import random
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 
 import pytest
+from sqlalchemy import Engine, event
 
 from bot.runtime.startup import open_services
 from bot.settings import load_settings
@@ -43,3 +44,15 @@ def pass_time(services: Services, monkeypatch: pytest.MonkeyPatch) -> Callable[[
 
     monkeypatch.setattr(services.clock, "now_ms", lambda: now_ms() + passed_ms)
     return pass_
+
+
+@pytest.fixture
+def statements() -> Iterator[list[str]]:
+    executed: list[str] = []
+
+    def record(_connection: object, _cursor: object, statement: str, *_: object) -> None:
+        executed.append(statement)
+
+    event.listen(Engine, "before_cursor_execute", record)
+    yield executed
+    event.remove(Engine, "before_cursor_execute", record)

@@ -1,23 +1,6 @@
 """How many statements a guess costs on PostgreSQL, without BEGIN and COMMIT."""
 
-from collections.abc import Iterator
-
-import pytest
-from sqlalchemy import Engine, event
-
 from tests.support.room import Room, score_all
-
-
-@pytest.fixture
-def statements() -> Iterator[list[str]]:
-    executed: list[str] = []
-
-    def record(_connection: object, _cursor: object, statement: str, *_: object) -> None:
-        executed.append(statement)
-
-    event.listen(Engine, "before_cursor_execute", record)
-    yield executed
-    event.remove(Engine, "before_cursor_execute", record)
 
 
 async def test_guess_takes_one_statement_to_admit_and_four_to_score(

@@ -7,7 +7,7 @@ import re
 import time
 from typing import TYPE_CHECKING, Any, Final
 
-from tests.support.fake_telegram.chats import Chat, Message, SentText, unix_ms
+from tests.support.fake_telegram.chats import Chat, Message, SentText, User, unix_ms
 from tests.support.fake_telegram.errors import ApiError, bad_request
 from tests.support.fake_telegram.text import Json, MarkupError, parse_html, utf16_length
 from tests.support.fake_telegram.webhook import Webhook
@@ -248,20 +248,28 @@ class Methods:
     def _send_ephemeral_message(
         self, parameters: Json, chat: Chat, text: str, entities: list[Json]
     ) -> Json:
-        """Reply to an ephemeral message. Telegram allows this for 15 seconds."""
-        receiver = parameters["ephemeral_message_parameters"]["receiver_user_id"]
-        answered = chat.ephemeral_messages.get(
-            parameters["reply_parameters"]["ephemeral_message_id"]
-        )
-        if answered is None or answered.sender is None or answered.sender.id != receiver:
+        receiver = self._find_asker(parameters, chat)
+        receiver_id = parameters["ephemeral_message_parameters"]["receiver_user_id"]
+        if receiver is None or receiver.id != receiver_id:
             raise self._problem(f"{chat.title}: an answer to nobody: {text}", "USER_ID_INVALID")
-        if answered.sent_ms < unix_ms() - _ANSWERABLE_MS:
-            raise bad_request("message to be replied not found")
         self._telegram.limits.count(chat)
-        message = chat.create_ephemeral_message(self._telegram.bot, answered.sender, text, entities)
+        message = chat.create_ephemeral_message(self._telegram.bot, receiver, text, entities)
         message.html = parameters["text"]
         chat.record_text(SentText(message, text, message.sent_ms, is_edit=False))
         return message.to_dict()
+
+    def _find_asker(self, parameters: Json, chat: Chat) -> User | None:
+        """Find whose press or ephemeral message is answered. Telegram allows 15 seconds."""
+        press_id = parameters["ephemeral_message_parameters"].get("callback_query_id")
+        if press_id is not None:
+            press = self._telegram.presses.get(press_id)
+            return press.user if press else None
+        asked = chat.ephemeral_messages.get(parameters["reply_parameters"]["ephemeral_message_id"])
+        if asked is None:
+            return None
+        if asked.sent_ms < unix_ms() - _ANSWERABLE_MS:
+            raise bad_request("message to be replied not found")
+        return asked.sender
 
     async def _edit_message_text(self, parameters: Json) -> Json:
         chat = self._find_chat_id(parameters)

@@ -11,10 +11,10 @@ from uuid import uuid4
 import httpx
 
 from engine.game.days import day_of
-from engine.game.messages import GuessResult, OutgoingMessage
+from engine.game.messages import OutgoingMessage
 from engine.game.model import Room as Model
 from engine.game.model import Round
-from engine.game.request_id import Press, RequestId
+from engine.game.request_id import RequestId
 from engine.game.rules import DAILY, count_points, draw
 from engine.game.themes import THEMES
 from engine.ids import JobId
@@ -35,7 +35,7 @@ class SilentMessenger:
         """Report every message as sent."""
         return Sent(messages)
 
-    def answer_press(self, _press: Press, _answer: GuessResult, _language: str | None) -> None:
+    def answer_press(self, *_: object) -> None:
         """There are no buttons."""
 
 

@@ -1,0 +1,30 @@
+import asyncio
+
+import pytest
+from telegram import Bot
+
+from bot.telegram import admins
+from bot.telegram.admins import ChatAdmins
+from tests.support.fake_telegram import Chat, FakeTelegram, Fault, User
+
+
+@pytest.mark.parametrize(("status", "wait_s"), [(429, 30), (500, 0)])
+async def test_concurrent_asks_share_a_call_and_the_list_outlasts_a_failure(
+    telegram: FakeTelegram,
+    group: Chat,
+    ana: User,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    status: int,
+    wait_s: int,
+) -> None:
+    monkeypatch.setattr(admins, "_FRESH_S", 0)
+    method = "getChatAdministrators"
+    async with Bot(telegram.token, base_url=f"{telegram.url}/bot") as bot:
+        cache = ChatAdmins(bot)
+        assert cache.peek(group.id) is None
+        await asyncio.gather(*(cache.fetch(group.id) for _ in range(20)))
+        telegram.faults.append(Fault(method, times=20, status=status, retry_after_s=wait_s))
+        for _ in range(20):
+            assert await cache.fetch(group.id) == frozenset([ana.id])
+    assert telegram.calls[method, 200] == telegram.calls[method, status] == 1
