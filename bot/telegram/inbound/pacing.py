@@ -1,4 +1,4 @@
-"""Limits each chat and each account to about a fifth of a process's time.
+"""Paces each chat and each account, so that a flood leaves CPU time for the others.
 
 Each has a token bucket: https://en.wikipedia.org/wiki/Generic_cell_rate_algorithm.
 The ``limits`` library can only reject, but updates must wait in order.
