@@ -3,15 +3,10 @@
 --
 -- Arguments: leases, as one JSON array, because redis-py encodes each argument in Python
 -- Reply:     nil
--- Writes:    by_lane, jobs, active, gactive, state, ring, served, wake
+-- Writes:    jobs, active, gactive, state, ring, served, wake
 local leases, groups = end_leases(cjson.decode(ARGV[1]))
 if not leases[1] then return end
 local ids = {}
 for i = 1, #leases do ids[i] = job_of(leases[i]) end
-local entries = {}
-for i, record in ipairs(call('HMGET', base .. 'jobs', unpack(ids))) do
-  if record then entries[#entries + 1] = lane_of(record) .. ids[i] end
-end
-if entries[1] then call('ZREM', base .. 'by_lane', unpack(entries)) end
 call('HDEL', base .. 'jobs', unpack(ids))
 join_ring(groups)

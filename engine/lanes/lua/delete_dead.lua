@@ -3,12 +3,12 @@
 --
 -- Arguments: job IDs
 -- Reply:     the number of deleted jobs
--- Writes:    by_lane, dead, jobs
+-- Writes:    dead, jobs
 local deleted = 0
 for _, id in ipairs(ARGV) do
   local job = read_job(id)
   if job and call('ZREM', base .. 'dead', job.group .. id) == 1 then
-    deleted = deleted + delete_job(job)
+    deleted = deleted + call('HDEL', base .. 'jobs', id)
   end
 end
 return deleted

@@ -90,7 +90,7 @@ class Soak:
         )
         check_invariants(actual, CEILING)
         for field in fields(actual):
-            if field.name not in {"state", "wake", "by_lane"}:  # an invariant covers by_lane
+            if field.name not in {"state", "wake"}:
                 assert getattr(actual, field.name) == getattr(expected, field.name), field.name
         assert int(actual.state.get("expirations", 0)) == self._model.expirations
         assert int(actual.state.get("failures", 0)) == self._model.failures

@@ -31,7 +31,6 @@ class State:
     """Waiting jobs by group, as (turn, entry)."""
     turns: dict[str, dict[str, float]] = field(default_factory=dict)
     jobs: dict[str, str] = field(default_factory=dict)
-    by_lane: dict[str, float] = field(default_factory=dict)
     ring: list[str] = field(default_factory=list)
     served: dict[str, float] = field(default_factory=dict)
     active: dict[str, float] = field(default_factory=dict)
@@ -112,6 +111,4 @@ def check_invariants(state: State, ceiling: int) -> None:
         entry[14:28] for entries in (state.active, state.schedule, state.dead) for entry in entries
     ]
     assert sorted(places) == sorted(state.jobs), "each job is in one place"
-    indexed = {record[14:28] + job_id for job_id, record in state.jobs.items()}
-    assert set(state.by_lane) == indexed, "by_lane matches the jobs"
     assert set(state.turns) <= set(state.pending), "nothing is left of an idle group but its limits"

@@ -164,12 +164,19 @@ async def test_stats_describe_the_queue_and_its_deepest_groups(lanes: Lanes, red
     assert 5_000 <= stats.deepest[0].oldest_ms < 10_000
 
 
+async def test_rewrite_reaches_every_page_of_a_long_queue(lanes: Lanes) -> None:
+    await lanes.enqueue_many([Submission(room(n), job(n), b"Ana") for n in range(1, 2_500)])
+    changes = {room(n): lambda *_: b"" for n in range(1, 2_500, 25)}
+    assert await lanes.rewrite(changes) == set(changes)
+
+
 async def test_rewrite_changes_payloads_across_groups_and_states(lanes: Lanes) -> None:
     await lanes.enqueue(room(1), job(1), b"Ana", lane=player(1))
     (claimed,) = await lanes.claim(1, 60_000)
     await lanes.enqueue(room(2), job(2), b"Ana", lane=player(1))
     await lanes.enqueue(room(2), job(3), b"Ben", lane=player(2))
-    assert await lanes.rewrite(player(1), lambda job_id, _: job_id.encode()) == 2
+    changes = dict.fromkeys([player(1), player(3)], lambda job_id, _: job_id.encode())
+    assert await lanes.rewrite(changes) == {player(1)}
     await lanes.release([claimed])
     payloads = {each.id: each.payload for each in await lanes.claim(10, 60_000)}
     assert payloads == {job(1): job(1).encode(), job(2): job(2).encode(), job(3): b"Ben"}
