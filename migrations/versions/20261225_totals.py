@@ -15,6 +15,7 @@ revision = "20261225_totals"
 down_revision = "20261225_deletion"
 
 _ID = sa.String(14).with_variant(sa.String(14, collation="C"), "postgresql")
+# A daily counts once it is solved or has all 8 guesses. Until then it can be reopened.
 _FILL_PLAYER_RECORDS = """
 INSERT INTO player_records (room, player, played, won, in_a_row)
 SELECT room, player, count(*), count(*) FILTER (WHERE winner = player),
@@ -24,7 +25,7 @@ FROM (
         max(CASE WHEN winner = player THEN 0 ELSE number END)
             OVER (PARTITION BY room, player) AS last_lost
     FROM rounds JOIN standings ON standings.round = rounds.id
-    WHERE over_ms IS NOT NULL
+    WHERE over_ms IS NOT NULL AND (day IS NULL OR winner IS NOT NULL OR rounds.guess_count = 8)
 ) AS played
 GROUP BY room, player
 """

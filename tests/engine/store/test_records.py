@@ -46,6 +46,11 @@ async def test_running_totals_equal_those_that_the_migration_computes(
             await room.post(await room.wrong(), player)
         await room.post(await room.secret(), winner)
         await score_all(room.services)
+    private = Room(room.services, ANA.account_ref, is_private=True)
+    await private.post("/today", ANA)
+    await private.post(await private.wrong(), ANA)
+    await score_all(room.services)
+    await private.post("/endgame", ANA)  # puts the daily aside, so it does not count yet
     ana = await register_player(room.services, ANA)
     assert await read_record(room.services, (await room.round()).room, ana) == (4, 3, 2)
     async with open_transaction(room.services.database) as sql:
