@@ -22,7 +22,7 @@ _log = structlog.get_logger(__name__)
 
 
 class ChatAdmins:
-    """Asks Telegram for a chat's admins once a minute at most. Concurrent asks share the call."""
+    """Asks Telegram for a chat's admins once a minute at most. Concurrent callers share a call."""
 
     def __init__(self, bot: Bot) -> None:
         self._bot = bot
