@@ -17,16 +17,16 @@ from bot.telegram.inbound.envelopes import Envelope, Kind
 
 _UPDATES_PER_S: Final = {
     Kind.CHATTER: 200,
-    Kind.TAP: 125,
+    Kind.TAP: 50,
     Kind.GUESS: 25,
     Kind.COMMAND: 10,
     Kind.PAUSE: 10,
     Kind.MEMBERSHIP: 25,
 }
 """The rates follow the CPU time of each kind. All kinds draw from the same bucket."""
-_BURST_S: Final = 5
+_BURST_S: Final = 2
 """A full bucket holds the tokens of this many seconds."""
-_SLOTS: Final = 4
+_SLOTS: Final = 2
 """Updates of a tenant that run at once, so that a burst cannot fill the event loop."""
 _STALLED_S: Final = 0.75
 _MAX_BUCKETS: Final = 100_000

@@ -41,14 +41,14 @@ async def measure_wait_s(updates: Iterable[Json]) -> float:
 
 
 @pytest.mark.parametrize("build", [build_press, build_command, build_mention])
-async def test_tenant_gets_ten_commands_a_second_after_fifty(build: Callable[[int], Json]) -> None:
-    assert 0.29 < await measure_wait_s(map(build, range(1, 54))) < 1
+async def test_tenant_gets_ten_commands_a_second_after_twenty(build: Callable[[int], Json]) -> None:
+    assert 0.29 < await measure_wait_s(map(build, range(1, 24))) < 1
 
 
-async def test_sixty_players_tap_a_whole_guess_without_waiting() -> None:
+async def test_a_dozen_players_tap_a_whole_guess_at_once_without_waiting() -> None:
     presses = []
     for data in ["t0KHTOWnGLuC:3"] * 5 + ["g0KHTOWnGLuC"]:
-        presses += [build_press(player, data) for player in range(1, 61)]
+        presses += [build_press(player, data) for player in range(1, 13)]
     assert await measure_wait_s(presses) < 0.3
 
 
