@@ -38,11 +38,11 @@ def test_commands_keep_only_their_options(text: str, kept: str) -> None:
     assert reduce_input(text, "our_bot", is_private=False) == kept
 
 
-def test_command_keeps_the_id_of_the_author_that_it_replies_to() -> None:
+def test_command_keeps_neither_author_nor_text_of_the_message_that_it_replies_to() -> None:
     location = {"message_id": 1, "date": 1, "chat": {"id": -1, "type": "group"}}
     replied = location | {"text": "hi", "from": {"id": 2, "is_bot": False, "first_name": "Ben"}}
     command = location | {"text": "/me", "reply_to_message": replied}
     reduced = reduce_update({"update_id": 1, "message": command}, "our_bot")
     parsed = Update.de_json(reduced).to_dict()["message"]["reply_to_message"]
-    assert parsed["from"] == {"id": 2, "is_bot": False, "first_name": ""}
+    assert "from" not in parsed
     assert "text" not in parsed
