@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from statistics import quantiles
@@ -119,15 +118,14 @@ class Group:
     async def _send(self, text: str, is_answer: Callable[[SentText], bool], kind: str) -> None:
         """Send a message and record the latency of the answer."""
         seen = len(self.chat.sent)
-        began_at = time.perf_counter()
-        await self.chat.send(self._player, text)
-        await wait_until(
-            lambda: any(is_answer(sent) for sent in self.chat.sent[seen:]),
+        asked = await self.chat.send(self._player, text)
+        answers = await wait_until(
+            lambda: [sent for sent in self.chat.sent[seen:] if is_answer(sent)],
             f"{self.chat.title} shows an answer to {text}",
             timeout_ms=_MAX_WAIT_MS,
-            poll_ms=20,
+            poll_ms=500,  # a thousand groups that look more often would slow down the fake
         )
-        self._waits[kind].append((time.perf_counter() - began_at) * 1_000)
+        self._waits[kind].append(answers[0].sent_ms - asked.sent_ms)
 
     async def _read_round(self) -> Round:
         async with self._database.reading() as sql:
