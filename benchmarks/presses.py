@@ -1,6 +1,7 @@
 """Latency from a button press to its toast.
 
-Presses arrive by webhook. The bot, a worker, Valkey and PostgreSQL run as in production.
+Presses arrive by webhook. The bot, a worker, Valkey and PostgreSQL run as in production. Each
+chat has 50 players and stays within its pace, since the bot refuses the taps of a flood.
 """
 
 from __future__ import annotations
@@ -20,9 +21,10 @@ from tests.bot.telegram.guessing import live_boards
 from tests.support.fake_telegram import Chat, FakeTelegram, Message, User
 from tests.support.installation import Installation
 
-_PLAYERS: Final = 500
+_CHATS: Final = 10
+_PLAYERS_PER_CHAT: Final = 50
 _MAX_WAIT_S: Final = 60
-_REFILL_S: Final = 5
+_REFILL_S: Final = 2
 """Lets the chat's token bucket refill, so that each burst is measured by itself."""
 
 
@@ -32,10 +34,26 @@ class _Waits:
 
     alone: list[float] = field(default_factory=list)
     scores_alone: list[float] = field(default_factory=list)
-    of_60_at_once: list[float] = field(default_factory=list)
-    scores_of_60_at_once: list[float] = field(default_factory=list)
+    of_50_at_once: list[float] = field(default_factory=list)
+    scores_of_50_at_once: list[float] = field(default_factory=list)
     of_300_at_once: list[float] = field(default_factory=list)
     of_500_in_5_s: list[float] = field(default_factory=list)
+
+
+@dataclass(frozen=True, slots=True)
+class _Player:
+    user: User
+    chat: Chat
+    board: Message
+
+    async def press(self, label: str, delay_s: float) -> float:
+        """Return how long the toast took, in ms."""
+        await asyncio.sleep(delay_s)
+        began_at = time.perf_counter()
+        press = await self.chat.press(self.user, self.board, label)
+        toast = await asyncio.wait_for(press.answer, _MAX_WAIT_S)
+        assert "can't keep up" not in toast, "the press was refused"
+        return (time.perf_counter() - began_at) * 1_000
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
@@ -44,10 +62,10 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
         waits = uvloop.run(_play(installation, runs))
     yield _find_median("toast of a tap that comes alone, p50", waits.alone)
     yield _find_median("score of a tapped guess that comes alone, p50", waits.scores_alone)
-    yield _find_p99("toasts of 60 taps at once, p99", waits.of_60_at_once)
-    yield _find_p99("scores of 60 tapped guesses at once, p99", waits.scores_of_60_at_once)
-    yield _find_p99("toasts of 300 taps at once, p99", waits.of_300_at_once)
-    yield _find_p99("toasts of 500 taps in 5 s, p99", waits.of_500_in_5_s)
+    yield _find_p99("toasts of 50 taps at once, p99", waits.of_50_at_once)
+    yield _find_p99("scores of 50 tapped guesses at once, p99", waits.scores_of_50_at_once)
+    yield _find_p99("toasts of 300 taps at once in 6 chats, p99", waits.of_300_at_once)
+    yield _find_p99("toasts of 500 taps in 5 s in 10 chats, p99", waits.of_500_in_5_s)
 
 
 def _find_median(what: str, waits_ms: Sequence[float]) -> Figure:
@@ -65,23 +83,23 @@ async def _play(installation: Installation, runs: int) -> _Waits:
         await asyncio.to_thread(installation.configure, telegram.url, telegram.token, **settings)
         for name in ("bot", "worker"):
             await asyncio.to_thread(installation.start, name)
-        players = [telegram.user(f"Player {number}") for number in range(_PLAYERS)]
-        chat = telegram.supergroup("Room", players[0])
-        await chat.send(players[0], "/newgame classic 1440")
-        await chat.wait_for("Be the first")
-        taps = _Taps(chat, live_boards(chat)[-1])
-        await taps.tap_together(players[:100])  # warms up the connections
+        players: list[_Player] = []
+        for _ in range(_CHATS):
+            players += await _open_round(telegram)
+        one_chat = players[:_PLAYERS_PER_CHAT]
+        await _tap_together(players[:100])  # warms up the connections
         for _ in range(runs):
-            for _ in range(50):
-                waits.alone += await taps.tap_together(players[:1])
-            for guesser in players[100:110]:
-                waits.scores_alone += await taps.guess_together([guesser])
-            waits.of_60_at_once += await taps.tap_together(players[:60])
+            for player in players[::10]:
+                waits.alone += await _tap_together([player])
+            for player in players[-10:]:
+                waits.scores_alone += await _guess_together([player])
             await asyncio.sleep(_REFILL_S)
-            waits.scores_of_60_at_once += await taps.guess_together(players[:60])
+            waits.of_50_at_once += await _tap_together(one_chat)
+            waits.scores_of_50_at_once += await _guess_together(one_chat, pause_s=_REFILL_S)
             await asyncio.sleep(_REFILL_S)
-            waits.of_300_at_once += await taps.tap_together(players[:300])
-            waits.of_500_in_5_s += await taps.tap_together(players, seconds=5)
+            waits.of_300_at_once += await _tap_together(players[:300])
+            await asyncio.sleep(_REFILL_S)
+            waits.of_500_in_5_s += await _tap_together(players, seconds=5)
         webhook = telegram.updates.webhook
         assert webhook is not None
         assert not webhook.last_error, f"a press came in vain: {webhook.last_error}"
@@ -89,29 +107,25 @@ async def _play(installation: Installation, runs: int) -> _Waits:
     return waits
 
 
-class _Taps:
-    def __init__(self, chat: Chat, board: Message) -> None:
-        self._chat = chat
-        self._board = board
+async def _open_round(telegram: FakeTelegram) -> list[_Player]:
+    users = [telegram.user(f"Player {number}") for number in range(_PLAYERS_PER_CHAT)]
+    chat = telegram.supergroup("Room", users[0])
+    await chat.send(users[0], "/newgame classic 1440")
+    await chat.wait_for("Be the first")
+    return [_Player(user, chat, live_boards(chat)[-1]) for user in users]
 
-    async def tap_together(self, players: Sequence[User], seconds: float = 0) -> list[float]:
-        """Let each player tap an emoji once, spread over ``seconds``; return the waits in ms."""
-        presses = []
-        for number, player in enumerate(players):
-            delay_s = seconds * number / len(players)
-            presses.append(self._press(player, self._board.labels[0], delay_s))
-        return await asyncio.gather(*presses)
 
-    async def guess_together(self, players: Sequence[User]) -> list[float]:
-        """Let each player fill in a guess and then send it; return how long the scores took."""
-        for label in self._board.labels[:6]:
-            await asyncio.gather(*(self._press(player, label) for player in players))
-        return await asyncio.gather(*(self._press(player, "Guess") for player in players))
+async def _tap_together(players: Sequence[_Player], seconds: float = 0) -> list[float]:
+    """Let each player tap an emoji once, spread over ``seconds``; return the waits in ms."""
+    presses = []
+    for number, player in enumerate(players):
+        delay_s = seconds * number / len(players)
+        presses.append(player.press(player.board.labels[0], delay_s))
+    return await asyncio.gather(*presses)
 
-    async def _press(self, player: User, label: str, delay_s: float = 0) -> float:
-        await asyncio.sleep(delay_s)
-        began_at = time.perf_counter()
-        press = await self._chat.press(player, self._board, label)
-        toast = await asyncio.wait_for(press.answer, _MAX_WAIT_S)
-        assert "can't keep up" not in toast, "the press was refused"
-        return (time.perf_counter() - began_at) * 1_000
+
+async def _guess_together(players: Sequence[_Player], pause_s: float = 0) -> list[float]:
+    """Let players of one chat fill in a guess and then send it; return how long the scores took."""
+    for label in players[0].board.labels[:6]:
+        await asyncio.gather(*(player.press(label, pause_s) for player in players))
+    return await asyncio.gather(*(player.press("Guess", pause_s) for player in players))
