@@ -38,15 +38,8 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
     """Measure throughput, and compare a request's cost with the library's parsing time."""
     with open_installation() as installation:
         runs = uvloop.run(_play(installation, *((1, 4_000) if is_quick else (5, 20_000))))
-    yield Figure(
-        "guesses posted and on their lanes, one bot", median(runs["posted"]), "/s", aim="4,000"
-    )
-    yield Figure(
-        "guesses posted, scored and committed, one worker",
-        median(runs["scored"]),
-        "/s",
-        aim="4,000",
-    )
+    yield Figure("guesses posted and on their lanes, one bot", median(runs["posted"]), "/s")
+    yield Figure("guesses posted, scored and committed, one worker", median(runs["scored"]), "/s")
     yield compare(
         "CPU of the bot for a guess", "us", runs["cpu_us"], "Update.de_json", runs["parse_us"]
     )
