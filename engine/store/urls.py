@@ -37,8 +37,6 @@ _OPTIONS: Final = (
 _PRIMARY_TARGETS: Final = ("any", "primary", "read-write")
 """The values of ``target_session_attrs`` that a primary satisfies."""
 _HOST_LIST: Final = re.compile(r"@([^@/?]+,[^@/?]+)(?=/[^@]*$)")
-_BAD_PORT: Final = re.compile(r":(?!\d+(?:,|$))[^,:\]]*(?:,|$)")
-"""Matches a port that is not a number in a list of hosts, which may be IPv6 addresses."""
 
 
 def parse_database_url(address: str) -> URL:
@@ -82,10 +80,19 @@ def _split_url(address: str) -> URL:
 def _is_usable(url: URL) -> bool:
     if url.get_backend_name() == "sqlite":
         return not url.query
-    if _BAD_PORT.search(str(url.query.get("host", ""))):
-        return False
+    for hosts in url.normalized_query.get("host", ()):
+        if any(_has_bad_port(host) for host in hosts.split(",")):
+            return False
     # An @ here means that part of the password ended up in the address, which is logged.
     return "@" not in f"{url.host}/{url.database}"
+
+
+def _has_bad_port(host: str) -> bool:
+    if host.startswith("/"):  # a socket's directory may contain colons, as Cloud SQL's does
+        return False
+    _, _, after_ipv6_address = host.rpartition("]")
+    _, colon, port = after_ipv6_address.partition(":")
+    return bool(colon) and not port.isdecimal()
 
 
 def find_ignored_options(url: URL) -> list[str]:

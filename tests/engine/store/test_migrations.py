@@ -64,6 +64,11 @@ def test_invalid_url_is_rejected_without_leaking_it(address: str) -> None:
     assert "secret" not in str(refused.value)
 
 
+@pytest.mark.parametrize("host", ["/cloudsql/project:region:instance", "[::1]:5432,[::2]"])
+def test_colons_in_a_socket_path_or_an_ipv6_address_are_no_port(host: str) -> None:
+    assert parse_database_url(f"postgresql://ana@/name?host={host}").query["host"] == host
+
+
 @pytest.mark.parametrize("database_url", ["postgres"], indirect=True)
 async def test_upgrade_waits_for_a_long_migration_of_another_process(database_url: str) -> None:
     database = Database(database_url)
