@@ -87,17 +87,21 @@ async def _play(installation: Installation, runs: int) -> _Waits:
         for _ in range(_CHATS):
             players += await _open_round(telegram)
         one_chat = players[:_PLAYERS_PER_CHAT]
-        await _tap_together(players[:100])  # warms up the connections
+        two_chats = players[: 2 * _PLAYERS_PER_CHAT]
+        six_chats = players[: 6 * _PLAYERS_PER_CHAT]
+        lone_tappers = players[::10]
+        lone_guessers = players[-10:]
+        await _tap_together(two_chats)  # warms up the connections
         for _ in range(runs):
-            for player in players[::10]:
+            for player in lone_tappers:
                 waits.alone += await _tap_together([player])
-            for player in players[-10:]:
+            for player in lone_guessers:
                 waits.scores_alone += await _guess_together([player])
             await asyncio.sleep(_REFILL_S)
             waits.of_50_at_once += await _tap_together(one_chat)
             waits.scores_of_50_at_once += await _guess_together(one_chat, pause_s=_REFILL_S)
             await asyncio.sleep(_REFILL_S)
-            waits.of_300_at_once += await _tap_together(players[:300])
+            waits.of_300_at_once += await _tap_together(six_chats)
             await asyncio.sleep(_REFILL_S)
             waits.of_500_in_5_s += await _tap_together(players, seconds=5)
         webhook = telegram.updates.webhook

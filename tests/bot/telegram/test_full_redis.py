@@ -20,10 +20,6 @@ async def test_process_starts_on_a_full_redis_and_scores_the_waiting_guesses(
     await redis.config_set("maxmemory", 1)
     try:
         async with run_bot():
-            await wait_until(lambda: is_over(room), "the guess is scored")
+            await wait_until(room.is_over, "the guess is scored")
     finally:
         await redis.config_set("maxmemory", 0)
-
-
-async def is_over(room: Room) -> bool:
-    return (await room.round()).over_ms is not None
