@@ -77,7 +77,8 @@ class Model:
         while state.ring and len(taken) < count:
             group = state.ring[0]
             _, credit = self._visit or (group, int(state.gweight.get(group, 1)))
-            job_count = min(count, len(state.pending[group])) if one_group else 1
+            weighted_count = min(count * int(state.gweight.get(group, 1)), 1_000)
+            job_count = min(weighted_count, len(state.pending[group])) if one_group else 1
             for _ in range(job_count):
                 turn, entry = state.pending[group].pop(0)
                 taken.append(entry[16:])
