@@ -21,7 +21,7 @@ from engine.ids import PlayerId, RoomId, RoundId
 from engine.lanes.server import reset_pools
 from engine.retries import is_set_within, log_outage
 from engine.service.core.context import Services
-from engine.service.core.errors import describe_error, is_outage
+from engine.service.core.errors import describe_error, is_server_error
 from engine.service.play.miniapp_views import RoomView, add_own_guesses, read_room_view
 
 _MIN_INTERVAL_S: Final = 0.25
@@ -135,7 +135,7 @@ class RoomFeed:
             try:
                 await self._listen(stop)
             except Exception as error:
-                if not is_outage(error):
+                if not is_server_error(error):
                     raise
                 log_outage("subscription_lost", error=describe_error(error))
                 await is_set_within(stop, 1)
@@ -252,7 +252,7 @@ class RoomFeed:
             try:
                 view = await read_room_view(self._services, room_id)
             except Exception as error:  # noqa: BLE001 - the readers wait for the next attempt
-                if is_outage(error):
+                if is_server_error(error):
                     log_outage("miniapp_unavailable", error=describe_error(error))
                 else:
                     _log.exception("room_not_read", room=room_id)

@@ -29,7 +29,7 @@ async def join_group(services: Services, location: ChatLocation, account: Accoun
     A group that ignores the player gets none of their results.
     """
     now_ms = services.clock.now_ms()
-    async with services.database.transaction() as sql:
+    async with services.database.chat_transaction(location.chat_ref) as sql:
         room = await lock_room_at(sql, location, services.ids.mint)
         await lock_chat(sql, room.chat)  # an admin may be ignoring the player just now
         if Ban.IGNORED in await find_bans(sql, room.chat, account.account_ref):

@@ -39,5 +39,11 @@ class Fault:
     date: str = ""
 
     def matches(self, method: str, parameters: Json) -> bool:
-        is_chat = self.chat is None or str(self.chat.id) == str(parameters.get("chat_id"))
-        return self.method in {"", method} and is_chat
+        if self.method not in {"", method}:
+            return False
+        if self.chat is None:
+            return True
+        if self.method == "answerCallbackQuery":
+            press = self.chat.telegram.presses[parameters["callback_query_id"]]
+            return press.message.chat is self.chat
+        return str(self.chat.id) == str(parameters.get("chat_id"))

@@ -113,20 +113,6 @@ class Methods:
                 parameters[parameter] = json.loads(parameters[parameter])
         return await method(parameters)
 
-    async def _handle_webhook_response(self, body: bytes) -> None:
-        """Call the method in a webhook response, if any. The bot never learns the result."""
-        parameters = json.loads(body)
-        if "method" not in parameters:
-            return
-        name = parameters.pop("method")
-        status = 200
-        try:
-            await self.call(name, parameters)
-        except ApiError as error:
-            status = error.status
-        self._telegram.calls[f"{name} by response", status] += 1
-        self._telegram.on_call(Call(name, parameters, None))
-
     async def _get_me(self, _: Json) -> Json:
         return {
             **self._telegram.bot.to_dict(),
@@ -160,7 +146,7 @@ class Methods:
             self._telegram.webhook_timeout_ms,
             on_post=updates.report_delivery,
             acknowledge=updates.acknowledge,
-            handle_response=self._handle_webhook_response,
+            backoffs_s=self._telegram.webhook_backoffs_s,
         )
         await updates.set_webhook(webhook)
         return True

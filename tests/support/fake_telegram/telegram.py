@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from types import TracebackType
 from typing import Final, Self
 
@@ -16,6 +16,7 @@ from tests.support.fake_telegram.methods import Call, Methods
 from tests.support.fake_telegram.server import Server
 from tests.support.fake_telegram.text import Json
 from tests.support.fake_telegram.updates import UpdateQueue
+from tests.support.fake_telegram.webhook import FAST_BACKOFFS_S
 
 _TOKEN: Final = "4242:FAKE-token-that-opens-nothing-at-all-00"  # noqa: S105 - of this fake alone
 _FIRST_USER: Final = 6_000_000_000
@@ -48,6 +49,7 @@ class FakeTelegram:
         commands: the bot's menu, by scope.
         private_commands: commands that only their sender and the bot see in a group.
         updates: unacknowledged updates.
+        webhook_backoffs_s: the waits before a post is repeated; see ``REAL_BACKOFFS_S``.
     """
 
     def __init__(
@@ -67,6 +69,7 @@ class FakeTelegram:
         self.supports_guests = False
         self.has_mini_app = False
         self.webhook_timeout_ms = webhook_timeout_ms
+        self.webhook_backoffs_s: Sequence[float] = FAST_BACKOFFS_S
         self.chats: dict[int, Chat] = {}
         self.shared_message_ids = itertools.count(2 + next(ids) % 20_000 * 100_000)
         self.presses: dict[str, Press] = {}

@@ -1,7 +1,7 @@
 """Posts updates to the bot, as Telegram does.
 
 One post is in flight for the messages of a chat, and one for the presses of a player. An update
-that isn't answered with 2xx is posted again: first immediately, then with backoff.
+that isn't answered with 2xx is posted again: when ``Retry-After`` says, or else with backoff.
 """
 
 from __future__ import annotations
@@ -10,16 +10,16 @@ import asyncio
 import ssl
 import time
 from collections import deque
-from collections.abc import Awaitable, Callable, Container
+from collections.abc import Callable, Container, Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
 from tests.support.fake_telegram.http_messages import read_http, to_json
 from tests.support.fake_telegram.text import Json
 
-_FIRST_BACKOFF_S: Final = 0.02
-"""Shorter than Telegram's backoff, to keep tests fast."""
-_MAX_BACKOFF_S: Final = 1.0
+REAL_BACKOFFS_S: Final = (0, 2, 4, 8, 16, 32, 64, 120)
+"""The schedule of the real Bot API server. The last wait repeats."""
+FAST_BACKOFFS_S: Final = (0, 0.02, 0.04, 0.08, 0.16, 0.32, 0.64, 1)
 
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -34,7 +34,7 @@ class Webhook:
         timeout_ms: the request timeout.
         on_post: called with each update when its post begins.
         acknowledge: called with each update that got a 2xx response.
-        handle_response: called with the body of that response, if any.
+        backoffs_s: the wait after each failure of a post.
     """
 
     def __init__(
@@ -46,7 +46,7 @@ class Webhook:
         *,
         on_post: Callable[[Json], None],
         acknowledge: Callable[[Json], None],
-        handle_response: Callable[[bytes], Awaitable[None]],
+        backoffs_s: Sequence[float],
     ) -> None:
         self.url = url
         self.last_error = ""
@@ -60,7 +60,7 @@ class Webhook:
         self._timeout_s = timeout_ms / 1_000
         self._on_post = on_post
         self._acknowledge = acknowledge
-        self._handle_response = handle_response
+        self._backoffs_s = backoffs_s
         self._lines: dict[tuple[bool, int], deque[Json]] = {}
         self._tasks = {asyncio.create_task(self._abort_late_posts())}
         self._in_flight: dict[asyncio.StreamWriter, float] = {}
@@ -103,6 +103,11 @@ class Webhook:
         Raises:
             OSError, EOFError: the bot is unavailable or did not respond.
         """
+        status, _ = await self._request(update)
+        return status
+
+    async def _request(self, update: Json) -> tuple[int, str | None]:
+        """Return the response's status and its ``Retry-After`` header."""
         body = to_json(update).encode()
         async with self._free:
             reader, writer = await self._connect()
@@ -110,7 +115,7 @@ class Webhook:
             self._on_post(update)
             try:
                 writer.write(f"{self._head}{len(body)}\r\n\r\n".encode() + body)
-                status_line, headers, answer = await read_http(reader)
+                status_line, headers, _ = await read_http(reader)
             except BaseException:
                 writer.close()
                 raise
@@ -120,10 +125,7 @@ class Webhook:
                 writer.close()
             else:
                 self._idle.append((reader, writer))
-        status = int(status_line.split()[1])
-        if answer and 200 <= status < 300:
-            await self._handle_response(answer)
-        return status
+        return int(status_line.split()[1]), headers.get("retry-after")
 
     async def _abort_late_posts(self) -> None:
         """Use one timer for all requests: separate timers would be a fifth of their cost."""
@@ -144,18 +146,20 @@ class Webhook:
 
     async def _post_line(self, line: tuple[bool, int]) -> None:
         updates = self._lines[line]
-        backoff_s = 0.0
+        failures = 0
         while updates:
+            retry_after = None
             try:
-                status = await self.post(updates[0])
+                status, retry_after = await self._request(updates[0])
                 error = "" if 200 <= status < 300 else f"Wrong response from the webhook: {status}"
             except (OSError, EOFError) as failure:
                 error = str(failure) or type(failure).__name__
             if error:
                 self.last_error = error
-                await asyncio.sleep(backoff_s)
-                backoff_s = min(2 * backoff_s, _MAX_BACKOFF_S) or _FIRST_BACKOFF_S
+                backoff_s = self._backoffs_s[min(failures, len(self._backoffs_s) - 1)]
+                await asyncio.sleep(float(retry_after or backoff_s))
+                failures += 1
             else:
                 self._acknowledge(updates.popleft())
-                backoff_s = 0.0
+                failures = 0
         del self._lines[line]

@@ -131,7 +131,7 @@ async def test_concurrent_statements_share_the_sessions_of_a_pooler(pooler: str)
 async def test_timeouts_apply_behind_a_pooler_and_stay_out_of_shared_sessions(pooler: str) -> None:
     database = Database(f"{pooler}/postgres")
     async with database.transaction() as sql:
-        assert (await sql.execute(SHOW_TIMEOUT)).scalar() == "3s"
+        assert (await sql.execute(SHOW_TIMEOUT)).scalar() == "750ms"
     async with database.reading() as sql:
         assert (await sql.execute(SHOW_TIMEOUT)).scalar() == "0"
     await database.close()
@@ -142,7 +142,7 @@ async def test_direct_connection_keeps_its_settings_and_statements(
 ) -> None:
     database = Database(postgres.url("postgres"))
     async with database.reading() as sql:
-        assert (await sql.execute(SHOW_TIMEOUT)).scalar() == "3s"
+        assert (await sql.execute(SHOW_TIMEOUT)).scalar() == "750ms"
         prepared = await sql.execute(text("SELECT statement FROM pg_prepared_statements"))
     await database.close()
     assert SHOW_TIMEOUT.text in prepared.scalars()

@@ -21,17 +21,14 @@ from bot.errors import ProgramError
 from bot.settings import Settings
 from bot.telegram.admins import ChatAdmins
 from bot.telegram.api import AiohttpRequest, configure_account, initialize_bot
-from bot.telegram.inbound.handlers import UpdateProcessor
-from bot.telegram.inbound.inbox import Inbox
 from bot.telegram.inbound.polling import Poller
 from bot.telegram.inbound.webhook import Webhook
 from bot.telegram.profile import BotProfile
-from bot.telegram.rate_limiter import RateLimiter
 from bot.web.miniapp.telegram_access import TelegramAccess
 from engine import redis_keys
 from engine.service.core.context import Services
 from tests.bot.cli.test_doctor_chat import Lines
-from tests.bot.conftest import make_settings
+from tests.bot.conftest import build_inbox, make_settings
 from tests.bot.telegram.guessing import live_boards, start_round, tap
 from tests.support.fake_telegram import Chat, FakeTelegram, Fault, Message
 from tests.support.waiting import wait_until
@@ -172,14 +169,13 @@ async def score_is_shown_by_the_next_press(case: Case) -> Count:
     ana = group.owner
     _, wrong = await start_round(case.shared.bot, group, ana)
     (board,) = live_boards(group)
-    await tap(group, ana, *[label for label in board.labels if label not in wrong][:4])
     missed_score = redis_keys.missed_score(ana.id)
     redis = case.shared.services.redis
-    async with case.shared.locks[case.fault.method]:
-        case.fail_next_call()
-        guess = await group.press(ana, board, "Guess")
-        await wait_until(lambda: redis.exists(missed_score), "the score is kept", poll_ms=20)
-        toasts = [await tap(group, ana, label) for label in board.labels[:2]]
+    await tap(group, ana, *[label for label in board.labels if label not in wrong][:4])
+    case.fail_next_call(group)
+    guess = await group.press(ana, board, "Guess")
+    await wait_until(lambda: redis.exists(missed_score), "the score is kept", poll_ms=20)
+    toasts = [await tap(group, ana, label) for label in board.labels[:2]]
     if guess.answer.done():
         toasts.append(guess.answer.result())
     return lambda: sum("%" in toast for toast in toasts)
@@ -242,26 +238,22 @@ async def profile_is_published(case: Case) -> Count:
     return lambda: ("short_description", "") in case.telegram.descriptions
 
 
-async def _build_processor(case: Case) -> tuple[Bot, UpdateProcessor]:
-    services = case.shared.services
-    bot = await case.start_bot()
-    return bot, UpdateProcessor(services, bot, RateLimiter(services.redis, 0))
-
-
 async def update_is_polled(case: Case) -> Count:
-    bot, processor = await _build_processor(case)
+    bot = await case.start_bot()
     group = case.open_group()
     await group.send(group.owner, "hello")
     case.fail_next_call()
-    case.run(Poller(bot, Inbox(case.shared.services, processor, 0), None).run)
+    case.run(Poller(bot, build_inbox(case.shared.services, bot), None).run)
     return lambda: not case.telegram.updates
 
 
 async def webhook_is_set(case: Case) -> Count:
-    bot, processor = await _build_processor(case)
+    bot = await case.start_bot()
     settings = make_settings(case.telegram, public_url="http://127.0.0.1:1")
     case.fail_next_call()
-    case.run(Webhook(settings, case.shared.services, bot, processor).run)
+    case.run(
+        Webhook(settings, case.shared.services, bot, build_inbox(case.shared.services, bot)).run
+    )
     return lambda: case.telegram.updates.webhook is not None
 
 

@@ -134,6 +134,8 @@ class Table:
         fault = case.fault
         if fault.delay_ms or (fault.status == 400 and fault.chat is not None):
             return  # after a 400, the first of several merged messages is tried alone at once
+        if fault.method == "answerCallbackQuery":
+            return  # it is never retried: later calls answer other presses
         timed_calls = self._calls[case.telegram]
         calls = [(at, it) for at, it in timed_calls if fault.matches(it.method, it.parameters)]
         (failed_s, failed), *later = calls

@@ -229,5 +229,4 @@ async def test_calls_results_and_updates_match_aiograms_models(
     assert not mismatches, "\n".join(mismatches)
     assert methods == find_used_methods(), "the game above must use every method"
     assert update_kinds == {"update_id", *ALLOWED_UPDATES}
-    assert telegram.calls["answerCallbackQuery by response", 200]
     telegram.assert_clean()

@@ -1,0 +1,144 @@
+"""One room's fault stays in that room, and ends with its cause."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import pytest
+from redis.asyncio import Redis
+from sqlalchemy import select, text, update
+
+from engine.game.model import Account
+from engine.service.core.context import Outcome, Services
+from engine.service.play.rounds import end_due_rounds
+from engine.service.workers.maintenance import Maintenance
+from engine.service.workers.pool import WorkerPool
+from engine.store.tables import rounds
+from tests.bot.web.miniapp.client import SilentMessenger
+from tests.engine.lanes.state import travel
+from tests.support.room import ANA, BEN, Room
+from tests.support.waiting import wait_until
+
+on_postgres = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
+
+
+@asynccontextmanager
+async def working(services: Services) -> AsyncIterator[None]:
+    stop = asyncio.Event()
+    running = asyncio.create_task(WorkerPool(services, SilentMessenger()).run(stop))
+    try:
+        yield
+    finally:
+        stop.set()
+        await running
+
+
+@asynccontextmanager
+async def locking(room: Room) -> AsyncIterator[None]:
+    """Lock a room's round, like an operator in an open ``psql`` session."""
+    round_ = await room.round()
+    async with room.services.database.transaction() as sql:
+        await sql.execute(text("SET LOCAL idle_in_transaction_session_timeout = 0"))
+        await sql.execute(select(rounds).where(rounds.c.id == round_.id).with_for_update())
+        yield
+
+
+async def open_rooms(services: Services, count: int) -> list[Room]:
+    rooms = [Room(services, -1 - number) for number in range(count)]
+    for room in rooms:
+        await room.post("/newgame")
+    return rooms
+
+
+async def wait_for_guesses(room: Room, count: int) -> None:
+    async def are_scored() -> bool:
+        return (await room.round()).guess_count == count
+
+    await wait_until(are_scored, f"{count} guesses are scored", poll_ms=20)
+
+
+@on_postgres
+async def test_locked_round_delays_only_its_own_guesses_and_keeps_their_order(
+    services: Services,
+) -> None:
+    locked, other = await open_rooms(services, 2)
+    await locked.post(await locked.wrong(), ANA)
+    await locked.post(await locked.secret(), BEN)
+    await other.post(await other.wrong())
+    async with locking(locked), working(services):
+        await wait_for_guesses(other, 1)
+        await locked.post(await locked.secret(), Account(99, "Latecomer"))
+        await other.post(await other.wrong(1))
+        await wait_for_guesses(other, 2)
+    async with working(services):
+        await wait_until(locked.is_over, "the locked round is won", poll_ms=20)
+    assert (await locked.round()).guess_count == 2
+    assert (await services.guesses.stats()).failures == 0
+
+
+@on_postgres
+async def test_commands_in_a_locked_room_occupy_one_connection(services: Services) -> None:
+    async def count_waiting() -> int:
+        async with services.database.reading() as sql:
+            query = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'"
+            found = await sql.execute(text(f"{query} AND datname = current_database()"))
+            return int(found.scalar_one())
+
+    (room,) = await open_rooms(services, 1)
+    async with locking(room):
+        commands = asyncio.gather(
+            *(room.post("/newgame") for _ in range(30)), return_exceptions=True
+        )
+        assert await wait_until(count_waiting, "a command waits") == 1
+        assert await Room(services, -2).post("/newgame") is Outcome.ACCEPTED
+        assert await count_waiting() <= 1
+    await commands
+
+
+@on_postgres
+async def test_locked_round_does_not_keep_other_rounds_from_ending(services: Services) -> None:
+    locked, *others = await open_rooms(services, 6)
+    async with services.database.transaction() as sql:
+        await sql.execute(update(rounds).values(deadline_ms=1))
+    async with locking(locked):
+        await end_due_rounds(services)
+    assert [await room.is_over() for room in (locked, *others)] == [False] + [True] * 5
+
+
+@on_postgres
+async def test_unknown_error_of_one_room_makes_its_guesses_dead_letters(
+    services: Services, redis: Redis
+) -> None:
+    async def count_dead() -> int:
+        await travel(redis, 60_000)  # skips the backoff
+        return (await services.guesses.stats()).dead
+
+    broken, other = await open_rooms(services, 2)
+    function = "CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS"
+    trigger = "CREATE TRIGGER fail BEFORE INSERT ON guesses FOR EACH ROW WHEN"
+    round_id = (await broken.round()).id
+    async with services.database.transaction() as sql:
+        await sql.execute(text(f"{function} $$BEGIN RAISE SQLSTATE 'XX001'; END$$"))
+        await sql.execute(text(f"{trigger} (NEW.round = '{round_id}') EXECUTE FUNCTION fail()"))
+    for room in (broken, other):
+        await room.post(await room.wrong())
+    async with working(services):
+        await wait_for_guesses(other, 1)
+        assert await wait_until(count_dead, "the guess is dead", poll_ms=100) == 1
+
+
+@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+@pytest.mark.parametrize("stale", ["pause of the room", "pause of all rooms"])
+async def test_redis_follows_sql_where_guesses_wait(services: Services, stale: str) -> None:
+    """As if the call that ends the pause in Redis had failed after the commit."""
+    (room,) = await open_rooms(services, 1)
+    room_id = (await room.round()).room
+    lanes = services.guesses.of(room_id)
+    await Maintenance(services).restore_messages_and_limits()  # or the workers' start repairs it
+    if stale == "pause of the room":
+        await lanes.pause(room_id)
+    else:
+        await lanes.pause_queue()
+    await room.post(await room.wrong())
+    async with working(services):
+        await wait_for_guesses(room, 1)
