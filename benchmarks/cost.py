@@ -161,7 +161,7 @@ class _Version:
         await self._set_log_statement("none")
 
     async def measure_memory(self, users: int) -> None:
-        owners = await self._open_rounds(100)  # enough chats to stay below the pace of each
+        owners = await self._open_rounds(100)
         before_mb = self._read_memory_mb()
         for _ in range(users // 1_000):
             players = []

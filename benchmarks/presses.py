@@ -1,12 +1,13 @@
 """Latency from a button press to its toast.
 
-Presses arrive by webhook. The bot, a worker, Valkey and PostgreSQL run as in production. Each
-chat has 50 players and stays within its pace, since the bot refuses the taps of a flood.
+Presses arrive by webhook. The bot, a worker, Valkey and PostgreSQL run as in production. The
+fake Telegram takes 100 ms to confirm a toast, as a distant one would.
 """
 
 from __future__ import annotations
 
 import asyncio
+import sys
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -18,14 +19,12 @@ import uvloop
 from benchmarks.figure import Figure
 from benchmarks.processes import choose_webhook_settings, open_installation
 from tests.bot.telegram.guessing import live_boards
-from tests.support.fake_telegram import Chat, FakeTelegram, Message, User
+from tests.support.fake_telegram import Chat, FakeTelegram, Fault, Message, User
 from tests.support.installation import Installation
 
-_CHATS: Final = 10
-_PLAYERS_PER_CHAT: Final = 50
+_PLAYERS: Final = 500
+_CALL_MS: Final = 100
 _MAX_WAIT_S: Final = 60
-_REFILL_S: Final = 2
-"""Lets the chat's token bucket refill, so that each burst is measured by itself."""
 
 
 @dataclass(slots=True)
@@ -46,13 +45,12 @@ class _Player:
     chat: Chat
     board: Message
 
-    async def press(self, label: str, delay_s: float) -> float:
+    async def press(self, label: str, delay_s: float = 0) -> float:
         """Return how long the toast took, in ms."""
         await asyncio.sleep(delay_s)
         began_at = time.perf_counter()
         press = await self.chat.press(self.user, self.board, label)
-        toast = await asyncio.wait_for(press.answer, _MAX_WAIT_S)
-        assert "can't keep up" not in toast, "the press was refused"
+        await asyncio.wait_for(press.answer, _MAX_WAIT_S)
         return (time.perf_counter() - began_at) * 1_000
 
 
@@ -64,8 +62,8 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
     yield _find_median("score of a tapped guess that comes alone, p50", waits.scores_alone)
     yield _find_p99("toasts of 50 taps at once, p99", waits.of_50_at_once)
     yield _find_p99("scores of 50 tapped guesses at once, p99", waits.scores_of_50_at_once)
-    yield _find_p99("toasts of 300 taps at once in 6 chats, p99", waits.of_300_at_once)
-    yield _find_p99("toasts of 500 taps in 5 s in 10 chats, p99", waits.of_500_in_5_s)
+    yield _find_p99("toasts of 300 taps at once, p99", waits.of_300_at_once)
+    yield _find_p99("toasts of 500 taps in 5 s, p99", waits.of_500_in_5_s)
 
 
 def _find_median(what: str, waits_ms: Sequence[float]) -> Figure:
@@ -83,26 +81,19 @@ async def _play(installation: Installation, runs: int) -> _Waits:
         await asyncio.to_thread(installation.configure, telegram.url, telegram.token, **settings)
         for name in ("bot", "worker"):
             await asyncio.to_thread(installation.start, name)
-        players: list[_Player] = []
-        for _ in range(_CHATS):
-            players += await _open_round(telegram)
-        one_chat = players[:_PLAYERS_PER_CHAT]
-        two_chats = players[: 2 * _PLAYERS_PER_CHAT]
-        six_chats = players[: 6 * _PLAYERS_PER_CHAT]
+        telegram.faults.append(Fault("answerCallbackQuery", times=sys.maxsize, delay_ms=_CALL_MS))
+        players = await _open_round(telegram)
         lone_tappers = players[::10]
         lone_guessers = players[-10:]
-        await _tap_together(two_chats)  # warms up the connections
+        await _tap_together(players)  # warms up the connections
         for _ in range(runs):
             for player in lone_tappers:
                 waits.alone += await _tap_together([player])
             for player in lone_guessers:
                 waits.scores_alone += await _guess_together([player])
-            await asyncio.sleep(_REFILL_S)
-            waits.of_50_at_once += await _tap_together(one_chat)
-            waits.scores_of_50_at_once += await _guess_together(one_chat, pause_s=_REFILL_S)
-            await asyncio.sleep(_REFILL_S)
-            waits.of_300_at_once += await _tap_together(six_chats)
-            await asyncio.sleep(_REFILL_S)
+            waits.of_50_at_once += await _tap_together(players[:50])
+            waits.scores_of_50_at_once += await _guess_together(players[:50])
+            waits.of_300_at_once += await _tap_together(players[:300])
             waits.of_500_in_5_s += await _tap_together(players, seconds=5)
         webhook = telegram.updates.webhook
         assert webhook is not None
@@ -112,7 +103,7 @@ async def _play(installation: Installation, runs: int) -> _Waits:
 
 
 async def _open_round(telegram: FakeTelegram) -> list[_Player]:
-    users = [telegram.user(f"Player {number}") for number in range(_PLAYERS_PER_CHAT)]
+    users = [telegram.user(f"Player {number}") for number in range(_PLAYERS)]
     chat = telegram.supergroup("Room", users[0])
     await chat.send(users[0], "/newgame classic 1440")
     await chat.wait_for("Be the first")
@@ -128,8 +119,8 @@ async def _tap_together(players: Sequence[_Player], seconds: float = 0) -> list[
     return await asyncio.gather(*presses)
 
 
-async def _guess_together(players: Sequence[_Player], pause_s: float = 0) -> list[float]:
+async def _guess_together(players: Sequence[_Player]) -> list[float]:
     """Let players of one chat fill in a guess and then send it; return how long the scores took."""
     for label in players[0].board.labels[:6]:
-        await asyncio.gather(*(player.press(label, pause_s) for player in players))
-    return await asyncio.gather(*(player.press("Guess", pause_s) for player in players))
+        await asyncio.gather(*(player.press(label) for player in players))
+    return await asyncio.gather(*(player.press("Guess") for player in players))

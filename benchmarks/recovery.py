@@ -1,4 +1,4 @@
-"""How long chats wait behind a flood, and after connections to PostgreSQL go silent."""
+"""How long chats wait behind a flood, beside a locked room, and after PostgreSQL goes silent."""
 
 from __future__ import annotations
 
@@ -7,28 +7,32 @@ import time
 from collections import defaultdict
 from collections.abc import Awaitable, Iterator
 from contextlib import suppress
+from itertools import cycle, islice
 from typing import Final
 
 import uvloop
 from pydantic import SecretStr
-from sqlalchemy import make_url, text
+from sqlalchemy import make_url, select, text
 
 from benchmarks.figure import Figure
 from benchmarks.processes import open_installation
 from bot.settings import Settings, load_settings
 from engine.store.database import DATABASE_ERRORS, Database
-from tests.bot.telegram.guessing import read_round, start_round
+from engine.store.tables import rounds
+from tests.bot.telegram.guessing import open_database, read_round, start_round
 from tests.support.fake_telegram import Chat, FakeTelegram
 from tests.support.installation import Installation
 from tests.support.servers.proxy import Proxy
 from tests.support.waiting import wait_until
 
 _FLOOD: Final = 11_000
-"""More than twice what a chat's inbox holds."""
+"""More commands than a chat's queue holds."""
 _SILENCE: Final = "answer after PostgreSQL goes silent"
 _QUIET_CHAT: Final = "answer to a quiet chat after a flood is fetched"
 _PAUSE: Final = "/pause overtakes a full inbox"
-_AIMS_S: Final = {_SILENCE: "10", _QUIET_CHAT: "1", _PAUSE: "1"}
+_LOCK: Final = "answer beside a locked room"
+_LOCK_LATER: Final = "later answer beside a locked room"
+_AIMS_S: Final = {_SILENCE: "10", _LOCK: "2", _LOCK_LATER: "0.2", _QUIET_CHAT: "1", _PAUSE: "1"}
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
@@ -54,7 +58,8 @@ async def _play(installation: Installation) -> dict[str, float]:
         chat = telegram.supergroup("Room", telegram.user("Ana"))
         _, wrong = await start_round(settings, chat, chat.owner)
         waits_s = {_SILENCE: await _guess_during_silence(chat, wrong, proxy, url)}
-        waits_s |= await _flood(settings, chat, wrong)
+        waits_s |= await _guess_beside_lock(settings, chat, wrong)
+        waits_s |= await _flood(settings, chat)
         await asyncio.to_thread(installation.stop)
     return waits_s
 
@@ -72,14 +77,29 @@ async def _guess_during_silence(chat: Chat, guess: str, proxy: Proxy, url: str) 
     return wait_s
 
 
-async def _flood(settings: Settings, chat: Chat, guess: str) -> dict[str, float]:
+async def _guess_beside_lock(settings: Settings, chat: Chat, guess: str) -> dict[str, float]:
+    """Lock one round. Then guess there and, at the same moment, in another room."""
+    others = [chat.telegram.supergroup("Other", chat.owner) for _ in range(5)]
+    wrong_guesses = [(await start_round(settings, other, chat.owner))[1] for other in others]
+    locked = await read_round(settings, chat)
+    waits_s = []
+    async with open_database(settings) as database, database.transaction() as sql:
+        await sql.execute(select(rounds).where(rounds.c.id == locked.id).with_for_update())
+        for other, wrong in zip(others, wrong_guesses, strict=True):
+            await asyncio.gather(chat.send(chat.owner, guess), other.send(chat.owner, wrong))
+            waits_s.append(await _time(other.wait_for("best so far")))
+    return {_LOCK: waits_s[0], _LOCK_LATER: max(waits_s[1:])}
+
+
+async def _flood(settings: Settings, chat: Chat) -> dict[str, float]:
     async def is_paused() -> bool:
         return (await read_round(settings, chat)).deadline_ms is None
 
     telegram = chat.telegram
     quiet = telegram.private(telegram.user("Ben"))
-    flooder = telegram.user("Flooder")
-    await asyncio.gather(*(chat.send(flooder, guess) for _ in range(_FLOOD)))
+    flooders = [telegram.user("Flooder") for _ in range(1_000)]
+    for flooder in islice(cycle(flooders), _FLOOD):
+        await chat.send(flooder, "/top")
     await quiet.send(quiet.owner, "/rules")
     await telegram.updates.wait_until_acknowledged()
     quiet_s = await _time(quiet.wait_for("The rules"))

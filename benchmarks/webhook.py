@@ -26,7 +26,7 @@ from tests.support.fake_telegram import Chat, FakeTelegram
 from tests.support.installation import Installation
 
 _CHATS: Final = 400
-"""Enough chats to stay below the pace of each."""
+"""Telegram posts a chat's messages one at a time, so concurrency needs many chats."""
 _PLAYERS: Final = 2 * _CHATS
 _CONNECTIONS: Final = 100
 _UNBOUNDED: Final = {"CODEMOJEX_ROOM_CAP": "1000000", "CODEMOJEX_PLAYER_CAP": "1000000"}
