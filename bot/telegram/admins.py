@@ -7,9 +7,10 @@ from typing import Final
 import structlog
 from cachetools import TTLCache
 from telegram import Bot
-from telegram.error import RetryAfter, TelegramError
+from telegram.error import RetryAfter
 
 from bot.telegram.api import retry_after_s
+from engine.retries import summarize_error
 from engine.service.core.requests import Request
 
 _FRESH_S: Final = 60
@@ -66,8 +67,8 @@ class ChatAdmins:
         try:
             # Unlike getChatMember, this works in groups that hide their members.
             admins = await self._bot.get_chat_administrators(chat_ref)
-        except TelegramError as error:
-            _log.warning("admin_unknown", chat=chat_ref, error=error.message)
+        except Exception as error:  # noqa: BLE001 - the cached task would raise it in every caller
+            _log.warning("admin_unknown", chat=chat_ref, error=summarize_error(error))
             wait_s = retry_after_s(error) if isinstance(error, RetryAfter) else _RETRY_S
             return time.monotonic() + wait_s
         self._admins[chat_ref] = frozenset(admin.user.id for admin in admins)

@@ -1,7 +1,7 @@
 """Claims updates from their queue, one chat at a time, and runs their handlers.
 
 An admin's ``/pause`` or other control is stored twice: in its place in the chat's group, and with a
-short delay in the chat's urgent group. The job that is claimed first deletes the other. So the
+short delay in the chat's urgent group. The job that is handled first deletes the other. So the
 command keeps its order in a calm chat, and overtakes a backlog.
 """
 
@@ -9,10 +9,15 @@ import asyncio
 import json
 import math
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from itertools import groupby
 from typing import Final
+from weakref import WeakValueDictionary
 
+from cachetools import TTLCache
+
+from bot.telegram.admins import ChatAdmins
 from bot.telegram.inbound.envelopes import Envelope, Kind, read_envelope
 from bot.telegram.inbound.handlers import UpdateProcessor
 from engine.lanes import Job, Submission, Worker, WorkerOptions
@@ -43,6 +48,13 @@ def build_urgent_copy(envelope: Envelope) -> Submission:
     )
 
 
+def may_be_urgent(envelope: Envelope, admins: ChatAdmins) -> bool:
+    """Whether an update gets an urgent copy. Its sender is verified when the copy runs."""
+    if envelope.kind is not Kind.CONTROL:
+        return False
+    return admins.may_be_admin(envelope.chat_ref, envelope.sender_ref)
+
+
 class UpdateWorker(Worker):
     """The queue's ceiling is 1, so only one task in all processes has a chat's updates."""
 
@@ -57,25 +69,26 @@ class UpdateWorker(Worker):
         self._queues = services.updates
         self._processor = processor
         self._turn = asyncio.Lock()
+        self._control_locks = WeakValueDictionary[int, asyncio.Lock]()
+        self._handled = TTLCache[str, None](10_000, ttl=600)
+        """Job IDs of the latest updates, so that a twin or a retried batch doesn't repeat them."""
 
     async def _handle_chat(self, jobs: list[Job]) -> None:
-        """Handle a chat's messages in order, and beside them each player's presses in order."""
-        is_urgent = updates.is_urgent(jobs[0].group)
-        sequences: dict[int | None, list[Envelope]] = defaultdict(list)
-        for job in jobs:
-            envelope = read_envelope(json.loads(job.payload))
-            if is_urgent and not await self._is_from_admin(envelope):
-                continue
-            if envelope.kind is Kind.CONTROL:
-                await self._delete_twin(envelope, is_urgent=is_urgent)
-            presser = envelope.sender_ref if envelope.is_press else None
-            sequences[presser].append(envelope)
+        """Handle a chat's updates in order. Adjacent presses of different players run together."""
+        jobs = sorted(jobs, key=lambda job: job.seq)
+        envelopes = [read_envelope(json.loads(job.payload)) for job in jobs]
+        if updates.is_urgent(jobs[0].group):
+            for envelope in envelopes:
+                if await self._is_from_admin(envelope):
+                    await self._handle_control(envelope, twin=build_job(envelope))
+            return
         weight = math.ceil(len(jobs) / _OPTIONS.batch)  # a claim grows with the chat's weight
         chat_turns = asyncio.Semaphore(weight)
-        handling = [self._handle_in_order(each, chat_turns) for each in sequences.values()]
-        for error in await asyncio.gather(*handling, return_exceptions=True):
-            if error is not None:
-                raise error
+        for sequences in _split_into_steps(envelopes):
+            handling = [self._handle_in_order(each, chat_turns) for each in sequences]
+            for error in await asyncio.gather(*handling, return_exceptions=True):
+                if error is not None:
+                    raise error
 
     async def _handle_in_order(
         self, envelopes: Sequence[Envelope], chat_turns: asyncio.Semaphore
@@ -85,7 +98,22 @@ class UpdateWorker(Worker):
             # keeps iterations short: a quiet room's guess needs dozens of them until its answer.
             async with chat_turns, self._turn:
                 await asyncio.sleep(0)
+            if may_be_urgent(envelope, self._processor.admins):
+                await self._handle_control(envelope, twin=build_urgent_copy(envelope))
+            else:
+                await self._handle_once(envelope)
+
+    async def _handle_control(self, envelope: Envelope, twin: Submission) -> None:
+        """A twin that another process has claimed runs too. Its request ID makes it a duplicate."""
+        async with self._control_locks.setdefault(envelope.chat_ref, asyncio.Lock()):
+            await self._handle_once(envelope)
+        await self._queues.of(twin.group).delete([twin.job_id])
+
+    async def _handle_once(self, envelope: Envelope) -> None:
+        job_id = envelope.job_id
+        if job_id not in self._handled:
             await self._processor.process(envelope.update)
+            self._handled[job_id] = None
 
     async def _is_from_admin(self, envelope: Envelope) -> bool:
         if envelope.sender_ref == envelope.chat_ref:  # an anonymous admin, or a private chat
@@ -93,9 +121,12 @@ class UpdateWorker(Worker):
         admins = await self._processor.admins.fetch(envelope.chat_ref)
         return admins is not None and envelope.sender_ref in admins
 
-    async def _delete_twin(self, envelope: Envelope, *, is_urgent: bool) -> None:
-        """If the twin is in flight too, both run. The request ID makes the second a duplicate."""
-        if not self._processor.admins.may_be_admin(envelope.chat_ref, envelope.sender_ref):
-            return
-        twin = build_job(envelope) if is_urgent else build_urgent_copy(envelope)
-        await self._queues.of(twin.group).delete([twin.job_id])
+
+def _split_into_steps(envelopes: Sequence[Envelope]) -> Iterator[Iterable[list[Envelope]]]:
+    """Yield steps that must run one after another. The sequences of a step may run together."""
+    for is_press, adjacent in groupby(envelopes, key=lambda envelope: envelope.is_press):
+        sequences: dict[int | None, list[Envelope]] = defaultdict(list)
+        for envelope in adjacent:
+            presser = envelope.sender_ref if is_press else None
+            sequences[presser].append(envelope)
+        yield sequences.values()

@@ -99,6 +99,8 @@ async def delete_updates_of_account(services: Services, account_ref: int) -> Non
         backlogged_groups = await lanes.count_waiting_by_group()
         for group in await lanes.count_lane(lane, backlogged_groups):
             await lanes.drain(group, lane)
+            urgent_group = ids.rebrand(group, ids.URGENT_INBOX)  # its copies may be scheduled
+            await services.updates.of(urgent_group).drain(urgent_group, lane)
 
 
 async def list_drainable_updates(services: Services, chat_ref: int) -> list[str]:
