@@ -84,14 +84,17 @@ class UpdateQueue:
     def report_delivery(self, update: Json) -> None:
         self.on_delivery(update)
 
-    def drop_from(self, account_ids: Container[int]) -> None:
-        """Drop the unacknowledged updates of these accounts."""
+    def drop_from(self, account_ids: Container[int]) -> set[int]:
+        """Drop the unacknowledged updates of these accounts, and return their IDs."""
+        dropped = set()
         for update in list(self._updates.values()):
             _, content = update.values()
             if content["from"]["id"] in account_ids:
                 self.acknowledge(update)
+                dropped.add(update["update_id"])
         if self.webhook is not None:
             self.webhook.keep_only(self._updates)
+        return dropped
 
     def end_poll(self, reason: str) -> None:
         """Interrupt a pending long poll with a 409."""
