@@ -1,4 +1,4 @@
-"""``make flood``: floods one room, and checks that the other rooms don't notice."""
+"""``make flood``: floods a room, and checks that it is served and the others don't notice."""
 
 import signal
 import sys

@@ -11,15 +11,32 @@ def test_defaults_cover_every_entry_point_at_the_promised_rates() -> None:
     assert {plan.name: plan.rate for plan in plans} == {
         "guesses-up-polling": 200,
         "miniapp-up-webhook": 500,
-        "backlog-up-webhook": 200,
+        "backlog-workers-polling": 500,
+        "backlog-workers-polling-fifo": 500,
     }
+    assert [plan.name for plan in plans if plan.is_control] == ["backlog-workers-polling-fifo"]
+
+
+def test_each_variant_runs_in_the_scenario_that_reveals_its_fault() -> None:
+    plans = parse_options(["--variant", "fifo", "throttled"]).plans
+    assert [plan.name for plan in plans] == [
+        "backlog-workers-polling-fifo",
+        "guesses-up-polling-throttled",
+    ]
+    assert not any(plan.is_control for plan in plans)
+
+
+def test_burst_and_crowd_come_all_at_once_by_default() -> None:
+    plans = parse_options(["--scenario", "burst", "crowd", "chats"]).plans
+    paces = ["all at once", "300 people, all at once", "1,000 a second"]
+    assert [plan.pace for plan in plans] == paces
 
 
 def test_several_values_run_every_possible_combination() -> None:
     line = "--scenario all --setup up workers --via polling webhook -- --processes 2"
     options = parse_options(line.split())
     names = {plan.name for plan in options.plans}
-    assert len(names) == 26
+    assert len(names) == 42
     assert "miniapp-up-polling" not in names
     assert options.locust_arguments == ["--processes", "2"]
 

@@ -1,0 +1,31 @@
+from loadtest.flood import Offer, Response, summarize_offers, summarize_responses
+from loadtest.verdict import Flood
+
+
+def test_every_offer_is_scored_refused_or_waiting() -> None:
+    offers = [
+        Offer(0, 1, scored_s=1, is_garbled=True),
+        Offer(8, 2, scored_s=12),
+        Offer(7, 3, is_dropped=True),
+        Offer(5, 4),
+    ]
+    assert summarize_offers(offers, ended_s=10) == Flood(
+        offered=4,
+        scored=1,
+        refused=1,
+        waiting=2,
+        garbled=1,
+        p50_ms=3_000,
+        p95_ms=4_000,
+        max_ms=4_000,
+    )
+
+
+def test_miniapp_requests_without_a_response_are_waiting() -> None:
+    flood = summarize_responses(5, [Response(200, 30), Response(429, 1), Response(409, 1)])
+    assert flood.describe() == "1 of 5 scored, 2 refused, 2 waiting, p95 30 ms"
+
+
+def test_refusals_of_the_miniapp_are_no_fault_of_the_generator() -> None:
+    statuses = [0, 200, 401, 409, 429, 503]
+    assert [status for status in statuses if Response(status, 1).is_miss] == [0, 401]
