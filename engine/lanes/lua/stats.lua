@@ -3,7 +3,7 @@
 --
 -- Arguments: groups
 -- Reply:     the longest wait of a group on the ring in microseconds, then per group { waiting,
---            in_flight, ceiling, weight, oldest_us, is_paused, is_held }
+--            in_flight, ceiling, weight, oldest_us, oldest_payload, lease_us, is_paused, is_held }
 -- Writes:    state
 local now = advance_clock(0)
 local first = call('ZRANGE', base .. 'served', 0, 0, 'WITHSCORES')[2]
@@ -13,25 +13,51 @@ local function read_score(key, group, default)
   return tonumber(call('ZSCORE', base .. key, group) or default)
 end
 
--- Each lane's oldest job is in the group's current turn or in the next, and a turn is sorted by age.
-local function read_oldest_seq(group)
-  local oldest = now
+-- There are only as many leases as the workers can run at once.
+local leases = {}
+if ARGV[1] then
+  for _, group in ipairs(ARGV) do leases[group] = {} end
+  for _, lease in ipairs(call('ZRANGE', base .. 'active', 0, -1)) do
+    local of_group = leases[group_of(lease)]
+    if of_group then table.insert(of_group, lease) end
+  end
+end
+
+local function read_lease_us(group)
+  local claimed = now
+  for _, lease in ipairs(leases[group]) do claimed = math.min(claimed, claim_time_of(lease)) end
+  return now - claimed
+end
+
+-- Each lane's oldest job is in flight, in the group's current turn or in the next. A turn is sorted
+-- by age.
+local function read_oldest_job(group)
+  local ids = {}
+  for i, lease in ipairs(leases[group]) do ids[i] = job_of(lease) end
   local turn = read_turn(group) or 0
   for _, first_turn in ipairs({ 0, turn, turn + 1 }) do -- released jobs have earlier turns
     local from = string.format('%d', first_turn)
     local entry = call('ZRANGE', pending_key(group), from, '+inf', 'BYSCORE', 'LIMIT', 0, 1)[1]
-    if entry then oldest = math.min(oldest, pending_seq_of(entry)) end
+    if entry then table.insert(ids, pending_job_of(entry)) end
+  end
+  local oldest = { seq = now, payload = '' }
+  for _, id in ipairs(ids) do
+    local job = read_job(id)
+    if job and tonumber(job.seq) < tonumber(oldest.seq) then oldest = job end
   end
   return oldest
 end
 
 for _, group in ipairs(ARGV) do
+  local oldest = read_oldest_job(group)
   rows[#rows + 1] = {
     call('ZCARD', pending_key(group)),
     read_score('gactive', group, 0),
     read_score('glimit', group, default_ceiling),
     read_score('gweight', group, 1),
-    now - read_oldest_seq(group),
+    now - oldest.seq,
+    oldest.payload,
+    read_lease_us(group),
     call('SISMEMBER', base .. 'paused', group),
     read_score('held', group, 0) > now and 1 or 0,
   }
