@@ -21,9 +21,10 @@ tests:
       - {series: 'codemojex_activity_age_seconds{job="hung", part="polling"}', values: "0+60x40"}
       - {series: 'codemojex_longest_wait_seconds{job="too-few-workers", queue="cm"}', values: "0+60x40"}
       - {series: 'codemojex_queue_paused{job="too-few-workers"}', values: "0x40"}
-      - {series: 'codemojex_room_oldest_seconds{job="starved", room="small"}', values: "0+60x40"}
-      - {series: 'codemojex_room_waiting_guesses{job="starved", room="small"}', values: "3x40"}
-      - {series: 'codemojex_room_expected_share_ratio{job="starved", room="small"}', values: "0.5x40"}
+      - {series: 'codemojex_oldest_job_seconds{job="read-only", queue="cm"}', values: "0+60x40"}
+      - {series: 'codemojex_oldest_job_seconds{job="locked-room", queue="cm"}', values: "0+60x40"}
+      - {series: 'codemojex_oldest_job_seconds{job="tapped-flood", queue="cm.updates"}', values: "45x40"}
+      - {series: 'codemojex_activity_age_seconds{job="hung-handlers", part="updates"}', values: "0+60x40"}
       - {series: 'codemojex_oldest_message_seconds{job="silent"}', values: "0+60x40"}
       - {series: 'codemojex_queue_jobs{job="dead", queue="cm", state="dead"}', values: "2x40"}
       - {series: 'codemojex_updates_total{job="bug", outcome="failed"}', values: "0x10 1x30"}
@@ -39,7 +40,9 @@ tests:
           - {labels: '{alertname="CodemojexNoWorker", job="codemojex-bots-alone"}', value: 1}
           - {labels: '{alertname="CodemojexNoWorker", job="hung"}', value: 1}
           - {labels: '{alertname="CodemojexLongWait", job="too-few-workers"}', value: 1}
-          - {labels: '{alertname="CodemojexSmallBacklogOld", job="starved"}', value: 1}
+          - {labels: '{alertname="CodemojexRoomBehind", job="locked-room"}', value: 1}
+          - {labels: '{alertname="CodemojexRoomBehind", job="tapped-flood"}', value: 1}
+          - {labels: '{alertname="CodemojexNoWorker", job="hung-handlers"}', value: 1}
           - {labels: '{alertname="CodemojexMessagesLate", job="silent"}', value: 1}
           - {labels: '{alertname="CodemojexDeadJobs", job="dead"}', value: 1}
           - {labels: '{alertname="CodemojexUpdatesFail", job="bug"}', value: 1}
@@ -60,12 +63,8 @@ tests:
       - {series: 'codemojex_longest_wait_seconds{job="all-paused", queue="cm"}', values: "0+60x40"}
       - {series: 'codemojex_queue_paused{job="all-paused"}', values: "1x40"}
       - {series: 'codemojex_longest_wait_seconds{job="one-long-turn", queue="cm"}', values: "1x19 90 1x20"}
-      - {series: 'codemojex_room_oldest_seconds{job="flood", room="big"}', values: "900x40"}
-      - {series: 'codemojex_room_waiting_guesses{job="flood", room="big"}', values: "5000x40"}
-      - {series: 'codemojex_room_expected_share_ratio{job="flood", room="big"}', values: "0.5x40"}
-      - {series: 'codemojex_room_oldest_seconds{job="room-paused", room="small"}', values: "0+60x40"}
-      - {series: 'codemojex_room_waiting_guesses{job="room-paused", room="small"}', values: "3x40"}
-      - {series: 'codemojex_room_expected_share_ratio{job="room-paused", room="small"}', values: "0x40"}
+      - {series: 'codemojex_oldest_job_seconds{job="young-flood", queue="cm"}', values: "20x40"}
+      - {series: 'codemojex_oldest_job_seconds{job="room-resumed", queue="cm"}', values: "0x19 900 0x20"}
       - {series: 'codemojex_oldest_message_seconds{job="busy-chat"}', values: "90x40"}
       - {series: 'codemojex_queue_jobs{job="backlog", queue="cm", state="waiting"}', values: "50000x40"}
       - {series: 'codemojex_updates_total{job="refusals", outcome="refused"}', values: "0+100x40"}

@@ -83,9 +83,9 @@ async def run_action(services: Services, operator: Operator, form: ActionForm) -
                 await actions.set_room_limits(services, operator, room, changes)
         case Verb.DRAIN:
             for room in await _find_remaining_rooms(services, form):
-                await actions.drain(services, operator, room, form.player)
                 if form.player is None:
                     await actions.drain_inbox(services, operator, room)
+                await actions.drain(services, operator, room, form.player)
         case Verb.REDRIVE:
             await actions.redrive(services, operator, form.rooms)
         case Verb.DELETE_DEAD:

@@ -99,7 +99,7 @@ def test_dashboard_queries_are_valid(tmp_path: Path) -> None:
     [
         ("CodemojexLongWait", "codemojex_longest_wait_seconds"),
         ("CodemojexMessagesLate", "codemojex_oldest_message_seconds"),
-        ("CodemojexSmallBacklogOld", "codemojex_room_oldest_seconds"),
+        ("CodemojexRoomBehind", "codemojex_oldest_job_seconds"),
     ],
 )
 def test_panels_turn_red_at_the_thresholds_of_their_alerts(alert: str, metric: str) -> None:

@@ -18,7 +18,7 @@ from engine.service.workers.pool import WorkerPool
 from tests.bot.web.console.client import make_token, open_room, serve_console
 from tests.bot.web.miniapp.client import SilentMessenger
 from tests.support.browser import PHONE, SCREENS, fill_screens, open_browser
-from tests.support.room import ANA, BEN, MIRA, OLGA, Room
+from tests.support.room import ANA, BEN, MIRA, OLGA, Room, queue_updates
 
 QUIET_TITLES: Final = ("Friday Friends", "Familia 🌻", "Шахматный клуб", "أصدقاء الحي")
 FLOODERS: Final = (Account(4, "Theo"), Account(5, "xX_speed_Xx"), BEN, MIRA)
@@ -33,12 +33,23 @@ async def keep_guessing(room: Room, account: Account, burst: int, stop: asyncio.
         await asyncio.gather(*(room.post(guess, account) for _ in range(count)))
 
 
+async def keep_tapping(services: Services, room: Room, stop: asyncio.Event) -> None:
+    """Queue updates faster than this stand-in for the bot completes them."""
+    while not stop.is_set():
+        await queue_updates(services, room.location.chat_ref, random.randint(50, 150))
+        jobs = await services.updates.claim(32, 10_000, one_group=True)
+        await is_set_within(stop, 1)
+        await services.updates.complete(jobs)
+
+
 async def start_chats(services: Services, tasks: asyncio.TaskGroup, stop: asyncio.Event) -> None:
     flooded, flooded_id = await open_room(services, -1, "Emoji Masters")
     await actions.set_plan(services, OLGA, "event", {"cap": 50_000, "player_cap": 20_000})
     await actions.set_room_limits(services, OLGA, flooded_id, {"plan": "event", "ceiling": 2})
     for account, burst in zip(FLOODERS, (400, 250, 150, 100), strict=True):
         tasks.create_task(keep_guessing(flooded, account, burst, stop))
+    tapping, _ = await open_room(services, -9, "Quiz night")
+    tasks.create_task(keep_tapping(services, tapping, stop))
     office, _ = await open_room(services, -2, "Office #random", guesses=14)
     await office.post("/pause")
     for number, title in enumerate(QUIET_TITLES):

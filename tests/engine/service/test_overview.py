@@ -1,0 +1,108 @@
+"""Operators see what waits in each room, how old it is, and why."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from engine import redis_keys
+from engine.game.operations import RoomFilter
+from engine.ids import JOB, UPDATE, RoomId
+from engine.lanes import Submission
+from engine.service.core.context import Services
+from engine.service.core.updates import urgent_group_of_chat
+from engine.service.operators.overview import list_late_rooms, read_overview
+from engine.service.operators.status import RoomState, RoomStatus
+from engine.service.play.intake import GuessPayload
+from tests.support.room import Room, age_jobs, claim, queue_updates
+
+pytestmark = [
+    pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True),
+    pytest.mark.usefixtures("processes"),
+]
+NODE_LEASE = redis_keys.node_lease(500)
+
+
+@pytest.fixture
+async def processes(services: Services) -> None:
+    """Count a bot and a worker as running. The tests claim jobs in their place."""
+    await services.redis.set(NODE_LEASE, "bot worker")
+
+
+async def start(services: Services, chat_ref: int, guesses: int = 0) -> RoomId:
+    room = Room(services, chat_ref)
+    await room.post("/newgame")
+    for number in range(guesses):
+        await room.post(await room.wrong(number))
+    return (await room.round()).room
+
+
+async def read_first_room(services: Services) -> RoomStatus:
+    overview = await read_overview(services, RoomFilter(), limit=1)
+    return overview.rooms[0]
+
+
+async def test_state_says_why_guesses_wait(services: Services) -> None:
+    room_id = await start(services, -1, guesses=9)
+    assert (await read_first_room(services)).state is RoomState.WAITING
+    await claim(services)
+    assert (await read_first_room(services)).state is RoomState.AT_CEILING
+    await services.guesses.of(room_id).hold(room_id, 60_000)
+    assert (await read_first_room(services)).state is RoomState.HELD
+    await services.redis.set(NODE_LEASE, "bot")
+    assert (await read_first_room(services)).state is RoomState.NO_WORKER
+
+
+async def test_room_is_not_served_while_its_updates_wait(services: Services) -> None:
+    await start(services, -1, guesses=1)
+    await claim(services)
+    assert (await read_first_room(services)).state is RoomState.SERVED
+    await queue_updates(services, -1, 3)
+    assert (await read_first_room(services)).state is RoomState.WAITING
+    await services.updates.claim(1, 60_000, one_group=True)
+    assert (await read_first_room(services)).state is RoomState.MANY_UPDATES
+    await services.redis.set(NODE_LEASE, "worker")
+    assert (await read_first_room(services)).state is RoomState.NO_BOT
+
+
+async def test_stuck_room_comes_first_although_nothing_waits_there(services: Services) -> None:
+    stuck = await start(services, -1, guesses=1)
+    await claim(services, lease_ms=600_000)
+    await age_jobs(services, "cm", 40)
+    await start(services, -2, guesses=3)
+    room = await read_first_room(services)
+    assert (room.id, room.state, room.guesses.waiting) == (stuck, RoomState.STUCK, 0)
+    assert room.guesses.oldest_ms >= 40_000
+
+
+async def test_stuck_command_of_an_admin_is_shown(services: Services) -> None:
+    await start(services, -1)
+    command = Submission(urgent_group_of_chat(-1), services.ids.mint(UPDATE), b"{}")
+    await services.updates.enqueue_many([command])
+    await services.updates.claim(1, 600_000)
+    await age_jobs(services, "cm.updates", 40)
+    (room,) = await list_late_rooms(services, limit=1)
+    assert room.state is RoomState.STUCK
+
+
+async def test_age_of_a_guess_includes_its_wait_as_an_update(services: Services) -> None:
+    room_id = await start(services, -1, guesses=1)
+    (job,) = await claim(services)
+    await services.guesses.complete([job])
+    received_ms = services.clock.now_ms() - 40_000
+    tapped = replace(GuessPayload.decode(job.payload), received_ms=received_ms)
+    await services.guesses.of(room_id).enqueue(room_id, services.ids.mint(JOB), tapped.encode())
+    assert (await read_first_room(services)).guesses.oldest_ms >= 40_000
+    await claim(services)
+    assert (await read_first_room(services)).state is RoomState.CATCHING_UP
+
+
+async def test_updates_of_a_chat_without_a_room_are_counted(services: Services) -> None:
+    await start(services, -1)
+    await queue_updates(services, -1, 3)
+    await queue_updates(services, -2, 50)
+    await age_jobs(services, "cm.updates", 40)
+    overview = await read_overview(services, RoomFilter(), limit=2)
+    assert (overview.updates.waiting, overview.updates_without_room) == (53, 50)
+    assert overview.oldest_ms >= 40_000
