@@ -16,6 +16,8 @@ from engine.service.core.context import Services
 
 CHAT_CAP: Final = 10_000
 """Enough for 1,000 people who tap a guess at the same moment."""
+REFUSED_GUESSES_CAP: Final = 300
+"""A guess for a paused or full room waits only for its refusal, so its chat's cap is lower."""
 ACCOUNT_CAP: Final = 1_000
 """In all chats together."""
 TOTAL_CAP: Final = 100_000

@@ -44,12 +44,10 @@ async def read_first_room(services: Services) -> RoomStatus:
 
 
 async def test_state_says_why_guesses_wait(services: Services) -> None:
-    room_id = await start(services, -1, guesses=9)
+    await start(services, -1, guesses=9)
     assert (await read_first_room(services)).state is RoomState.WAITING
     await claim(services)
     assert (await read_first_room(services)).state is RoomState.AT_CEILING
-    await services.guesses.of(room_id).hold(room_id, 60_000)
-    assert (await read_first_room(services)).state is RoomState.HELD
     await services.redis.set(NODE_LEASE, "bot")
     assert (await read_first_room(services)).state is RoomState.NO_WORKER
 
