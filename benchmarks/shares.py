@@ -26,7 +26,7 @@ _WEIGHTS: Final = (8, 3, 1)
 _PLAYERS: Final = 500
 _BACKLOG: Final = 3_000
 _MEASURED: Final = 2_400
-"""Of the heaviest room's backlog, so that all three rooms still have one."""
+"""Shares are read once the heaviest room has got this far, while all three have a backlog."""
 _SETUPS: Final = {"SQLite": ["up"], "PostgreSQL": ["bot", "worker"]}
 
 

@@ -20,8 +20,10 @@ class CpuMeter:
         """Call this once, before the next meter is created."""
         cores = psutil.cpu_count() or 1
         busy = psutil.cpu_percent() / 100 * cores
-        own = (_read_own_cpu_s() - self._own_s) / (time.monotonic() - self._started_s)
-        return CpuUse(cores, round(busy, 2), round(max(busy - own, 0), 2))
+        own_s = _read_own_cpu_s() - self._own_s
+        elapsed_s = time.monotonic() - self._started_s
+        others = max(busy - own_s / elapsed_s, 0)
+        return CpuUse(cores, round(busy, 2), round(others, 2))
 
 
 def _read_own_cpu_s() -> float:

@@ -50,7 +50,8 @@ def summarize_offers(offers: Sequence[Offer], ended_s: float) -> Flood:
     latencies_ms = []
     for offer in offers:
         if offer.scored_s is not None:
-            scored += offer.scored_s <= ended_s
+            if offer.scored_s <= ended_s:
+                scored += 1
             latencies_ms.append((offer.scored_s - offer.sent_s) * 1000)
         elif offer.is_dropped:  # it has waited at least this long
             latencies_ms.append((ended_s - offer.sent_s) * 1000)

@@ -1,8 +1,8 @@
 """Claims updates from their queue, one chat at a time, and runs their handlers.
 
-An admin's ``/pause`` or other control is stored twice: in its place in the chat's group, and with a
-short delay in the chat's urgent group. The job that is handled first deletes the other. So the
-command keeps its order in a calm chat, and overtakes a backlog.
+An admin's ``/pause`` or other control is stored as twin jobs: one in its place in the chat's group,
+and one with a short delay in the chat's urgent group. The job that is handled first deletes its
+twin. So the command keeps its order in a calm chat, and overtakes a backlog.
 """
 
 import asyncio
@@ -56,7 +56,7 @@ def may_be_urgent(envelope: Envelope, admins: ChatAdmins) -> bool:
 
 
 class UpdateWorker(Worker):
-    """The queue's ceiling is 1, so only one task in all processes has a chat's updates."""
+    """The queue's ceiling is 1, so only one task in all processes handles a chat's updates."""
 
     def __init__(self, services: Services, processor: UpdateProcessor) -> None:
         super().__init__(

@@ -84,7 +84,7 @@ async def run_action(services: Services, operator: Operator, form: ActionForm) -
         case Verb.DRAIN:
             for room in await _find_remaining_rooms(services, form):
                 if form.player is None:
-                    await actions.drain_inbox(services, operator, room)
+                    await actions.drain_updates(services, operator, room)
                 await actions.drain(services, operator, room, form.player)
         case Verb.REDRIVE:
             await actions.redrive(services, operator, form.rooms)

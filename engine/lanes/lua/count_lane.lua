@@ -1,5 +1,6 @@
 #!lua flags=no-writes
--- Counts the waiting jobs of one lane in several groups, as the turns up to the lane's last.
+-- Counts the waiting jobs of one lane in several groups. A lane has one job a turn, so the count
+-- is the number of turns from the group's first waiting job to the lane's last.
 --
 -- Arguments: lane, then groups
 -- Reply:     a count per group

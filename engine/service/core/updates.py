@@ -17,9 +17,9 @@ from engine.service.core.context import Services
 CHAT_CAP: Final = 10_000
 """Enough for 1,000 people who tap a guess at the same moment."""
 REFUSED_GUESSES_CAP: Final = 300
-"""A guess for a paused or full room waits only for its refusal, so its chat's cap is lower."""
+"""Replaces ``CHAT_CAP`` for typed guesses that a paused or full room is going to refuse."""
 ACCOUNT_CAP: Final = 1_000
-"""In all chats together."""
+"""The waiting updates of one account in all chats together."""
 TOTAL_CAP: Final = 100_000
 MEMBERSHIP_LANE: Final = ids.brand(ids.SENDER, 0)
 """Membership changes and migrations share a lane, so they keep their order."""
@@ -65,8 +65,9 @@ class AccountCaps:
         self._senders = LRUCache[str | None, _Sender](_MAX_SENDERS)
 
     async def admit(self, jobs: Sequence[Submission]) -> list[Submission]:
-        """Return the jobs that their senders have room for. The caller must enqueue them."""
-        for lane, count in Counter(job.lane for job in jobs).items():
+        """Return the jobs that are within their senders' caps. The caller must enqueue them."""
+        counts_by_lane = Counter(job.lane for job in jobs)
+        for lane, count in counts_by_lane.items():
             sender = self._senders.setdefault(lane, _Sender())
             if lane and sender.depth + count > ACCOUNT_CAP:
                 depths = await self._queues.count_lane(lane, sender.groups)
