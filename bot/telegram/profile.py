@@ -56,7 +56,8 @@ class BotProfile:
             scope = BotCommandScope(scope_type)
             menu = _build_menu(scope_type, language)
             published = await self._bot.get_my_commands(scope, language_code)
-            if list(map(_to_comparable, published)) != list(map(_to_comparable, menu)):
+            # ``BotCommand.__eq__`` would miss options that an earlier version has published.
+            if [each.to_dict() for each in published] != [each.to_dict() for each in menu]:
                 await self._bot.set_my_commands(menu, scope, language_code)
 
     async def _get_description(self, language_code: str) -> str:
@@ -67,19 +68,9 @@ class BotProfile:
 
 
 def _build_menu(scope: str, language: str) -> list[BotCommand]:
-    is_for_groups = scope != BotCommandScope.ALL_PRIVATE_CHATS
-    menu = []
-    for command in _COMMANDS_BY_SCOPE[scope]:
-        description = TRANSLATIONS[language][f"command_{command.name}"]
-        is_ephemeral = is_for_groups and isinstance(command, Query) and command.ephemeral
-        newer_fields = {"is_ephemeral": is_ephemeral}
-        menu.append(BotCommand(command.name, description, api_kwargs=newer_fields))
-    return menu
-
-
-def _to_comparable(command: BotCommand) -> tuple[str, str, bool]:
-    """``BotCommand.__eq__`` ignores ``is_ephemeral``, which is newer than the library."""
-    return command.command, command.description, bool(command.api_kwargs.get("is_ephemeral"))
+    sentences = TRANSLATIONS[language]
+    names = [command.name for command in _COMMANDS_BY_SCOPE[scope]]
+    return [BotCommand(name, sentences[f"command_{name}"]) for name in names]
 
 
 async def _publish_text(

@@ -21,8 +21,7 @@ class LastLanguages:
             case {"callback_query": {"from": sender}}:
                 is_needed = True
             case {"message": {"from": sender} as message}:
-                is_private = message["chat"]["id"] == sender["id"]
-                is_needed = is_private or "ephemeral_message_id" in message
+                is_needed = message["chat"]["id"] == sender["id"]  # in a private chat
             case _:
                 return
         if "language_code" in sender:

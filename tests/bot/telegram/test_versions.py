@@ -38,21 +38,16 @@ async def test_on_an_older_server_the_bot_says_how_to_allow_typed_guesses(
     telegram.assert_clean()
 
 
-async def test_group_without_the_bot_can_call_it_and_gets_one_message(
-    telegram: FakeTelegram, run_bot: RunBot, ana: User
+async def test_guest_mode_of_an_earlier_version_is_switched_off(
+    telegram: FakeTelegram, run_bot: RunBot
 ) -> None:
-    elsewhere = telegram.supergroup("Elsewhere", ana)
+    telegram.supports_guests = True
     async with run_bot():
-        await wait_until(lambda: telegram.calls["getUpdates", 200], "the bot polls")
-        await elsewhere.summon_bot(ana)
-        answer = await elsewhere.wait_for("Can you crack today's?")
-    links = [button["url"] for row in answer.keyboard for button in row]
-    bot = f"https://t.me/{telegram.bot.username}"
-    assert links == [f"{bot}?start=today", f"{bot}?startgroup=hello"]
-    telegram.assert_clean()
+        await wait_until(lambda: telegram.calls["setMySettings", 200], "the bot has started")
+    assert not telegram.supports_guests
 
 
-async def test_only_profile_and_leaderboard_are_ephemeral(
+async def test_profile_and_leaderboard_are_answered_in_the_chat(
     telegram: FakeTelegram, run_bot: RunBot, group: Chat, ana: User
 ) -> None:
     answers = {
@@ -63,13 +58,19 @@ async def test_only_profile_and_leaderboard_are_ephemeral(
         _, wrong = await start_round(bot, group, ana)
         await group.send(ana, wrong)
         await group.wait_for("best so far")
-        await wait_until(lambda: telegram.descriptions, "the menus are published")
         for command, answer in answers.items():
-            await group.send_privately(ana, command)
-            assert (await group.wait_for(answer)).receiver is ana
+            request = await group.send(ana, command)
+            assert (await group.wait_for(answer)).reply_to is request
+    telegram.assert_clean()
+
+
+async def test_help_lists_the_commands_of_the_menu(
+    telegram: FakeTelegram, run_bot: RunBot, group: Chat, ana: User
+) -> None:
+    async with run_bot():
+        await wait_until(lambda: telegram.descriptions, "the menus are published")
         await group.send(ana, "/help")
         help_page = await group.wait_for("Commands")
-    assert telegram.private_commands == {"me", "top"}
     listed = re.findall(r"^/(\w+)", help_page.text, re.MULTILINE)
     menu = [command["command"] for command in telegram.commands["all_private_chats"]]
     assert sorted(listed) == sorted(menu)

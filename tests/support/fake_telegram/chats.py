@@ -106,9 +106,6 @@ class Message:
     topic: int = 0
     """0 means no topic, or General in a forum."""
     reply_to: Message | None = field(default=None, repr=False)
-    receiver: User | None = None
-    """The recipient of an ephemeral message. Bots refer to the message by ``ephemeral_id``."""
-    ephemeral_id: int = 0
     keyboard: list[list[Json]] = field(default_factory=list)
     html: str = ""
     """The raw text that the bot sent."""
@@ -141,10 +138,6 @@ class Message:
             "chat": self.chat.fields,
             **self.extra,
         }
-        if self.receiver is not None:
-            fields["message_id"] = 0
-            fields["ephemeral_message_id"] = self.ephemeral_id
-            fields["receiver_user"] = self.receiver.to_dict()
         if self.sender is not None:
             fields["from"] = self.sender.to_dict()
         if self.text:
@@ -200,7 +193,6 @@ class Chat:
         closed_topics: topics where only admins can post; 0 is General.
         lets_members_write: whether members who are not admins can post.
         messages: by message ID.
-        ephemeral_messages: messages visible to one member and the bot, by ephemeral ID.
         sent: every text that the bot sent or edited, in order.
         on_text: called with each message that the bot sends or edits.
         successor: the supergroup that this group migrated to.
@@ -226,7 +218,6 @@ class Chat:
         self.closed_topics: set[int] = set()
         self.lets_members_write = True
         self.messages: dict[int, Message] = {}
-        self.ephemeral_messages: dict[int, Message] = {}
         self.sent: list[SentText] = []
         self._has_new_text = asyncio.Event()
         self.on_text: Callable[[Message], None] = lambda _: None
@@ -259,15 +250,6 @@ class Chat:
         self.messages[message.id] = message
         return message
 
-    def create_ephemeral_message(
-        self, sender: User, receiver: User, text: str, entities: Sequence[Json]
-    ) -> Message:
-        """A new message that only its sender and its receiver see."""
-        message = Message(0, self, sender, text, list(entities), receiver=receiver)
-        message.ephemeral_id = len(self.ephemeral_messages) + 1
-        self.ephemeral_messages[message.ephemeral_id] = message
-        return message
-
     async def send(
         self, sender: User, text: str, *, topic: int = 0, reply_to: Message | None = None
     ) -> Message:
@@ -289,25 +271,6 @@ class Chat:
         elif sender.id not in self.members:
             self.members[sender.id] = Member(sender)
         return await self._notify_bot(message)
-
-    async def send_privately(self, sender: User, command: str) -> Message:
-        """Send an ephemeral command, as clients do once the bot has declared it."""
-        name = command.removeprefix("/").partition("@")[0]
-        assert name in self.telegram.private_commands, f"{command} is seen by everybody"
-        entities = find_commands(command)
-        message = self.create_ephemeral_message(sender, self.telegram.bot, command, entities)
-        return await self._notify_bot(message)
-
-    async def summon_bot(self, user: User) -> Message:
-        """Mention the bot in a chat that it hasn't joined. It can answer once."""
-        del self.members[self.telegram.bot.id]
-        message = self.create_message(user, f"@{self.telegram.bot.username}")
-        if self.telegram.supports_guests:
-            query = str(next(ids))
-            message.extra = {"guest_query_id": query}
-            self.telegram.guest_queries[query] = self
-            await self.telegram.updates.add("guest_message", message.to_dict())
-        return message
 
     async def send_service(self, sender: User, fields: Json, *, topic: int = 0) -> Message:
         """Write a service message about ``sender``, such as ``{"new_chat_title": "Room"}``."""
@@ -351,7 +314,7 @@ class Chat:
 
         With ``is_expired``, the query can no longer be answered. With ``is_old``, the query has
         only a stub of the message. Without ``has_message``, it has no message at all.
-        With ``is_inline``, it has only the ID of an inline message, such as a guest answer.
+        With ``is_inline``, it has only the ID of an inline message.
         """
         if not data:
             found = [

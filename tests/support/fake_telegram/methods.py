@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from tests.support.fake_telegram.chats import Chat, Message, SentText, User, unix_ms
+from tests.support.fake_telegram.chats import Chat, Message, SentText, unix_ms
 from tests.support.fake_telegram.errors import ApiError, bad_request
 from tests.support.fake_telegram.text import Json, MarkupError, parse_html, utf16_length
 from tests.support.fake_telegram.webhook import Webhook
@@ -32,7 +32,6 @@ _AS_JSON: Final = frozenset(
         "commands",
         "disable_notification",
         "entities",
-        "ephemeral_message_parameters",
         "reply_markup",
         "reply_parameters",
         "result",
@@ -42,11 +41,9 @@ _AS_JSON: Final = frozenset(
 )
 """Form parameters that are JSON-encoded."""
 _START: Final = r"\?start=[A-Za-z0-9_-]{1,64}"
-_NEW_METHODS: Final = frozenset({"answerGuestQuery", "setMySettings"})
 _GENERAL: Final = 1
 """The ID of a forum's General topic. It appears in messages but is rejected in calls."""
 _IN_FLIGHT_S: Final = 0.05
-_ANSWERABLE_MS: Final = 15_000
 _DELETABLE_MS: Final = 48 * 3_600_000
 
 
@@ -88,7 +85,6 @@ class Methods:
             "deleteMessage": self._delete_message,
             "answerCallbackQuery": self._answer_callback_query,
             "savePreparedInlineMessage": self._save_prepared_inline_message,
-            "answerGuestQuery": self._answer_guest_query,
         }
 
     def find(self, name: str) -> str:
@@ -101,7 +97,7 @@ class Methods:
         Raises:
             ApiError: Telegram would reject the call.
         """
-        if self._telegram.is_old and name in _NEW_METHODS:
+        if self._telegram.is_old and name == "setMySettings":
             raise ApiError(404, "Not Found: method not found")
         method = self._methods.get(name)
         if method is None:
@@ -189,9 +185,6 @@ class Methods:
             if not 1 <= len(command["description"]) <= 256:
                 raise bad_request("BOT_COMMAND_DESCRIPTION_INVALID")
         self._telegram.commands[_name_scope(parameters)] = parameters["commands"]
-        for command in parameters["commands"]:
-            if command.get("is_ephemeral") and not self._telegram.is_old:
-                self._telegram.private_commands.add(command["command"])
         return True
 
     async def _get_my_commands(self, parameters: Json) -> list[Json]:
@@ -258,8 +251,6 @@ class Methods:
         text, entities = self._read_text(parameters)
         keyboard = self._read_keyboard(parameters, chat)
         topic = self._read_topic(parameters, chat)
-        if "ephemeral_message_parameters" in parameters and not self._telegram.is_old:
-            return self._send_ephemeral_message(parameters, chat, text, entities)
         reply_to = self._read_reply(parameters, chat, topic)
         self._telegram.limits.count(chat)
         message = chat.create_message(self._telegram.bot, text, entities)
@@ -270,32 +261,6 @@ class Methods:
         message.is_silent = bool(parameters.get("disable_notification"))
         chat.record_text(SentText(message, text, message.sent_ms, is_edit=False))
         return message.to_dict()
-
-    def _send_ephemeral_message(
-        self, parameters: Json, chat: Chat, text: str, entities: list[Json]
-    ) -> Json:
-        receiver = self._find_asker(parameters, chat)
-        receiver_id = parameters["ephemeral_message_parameters"]["receiver_user_id"]
-        if receiver is None or receiver.id != receiver_id:
-            raise self._problem(f"{chat.title}: an answer to nobody: {text}", "USER_ID_INVALID")
-        self._telegram.limits.count(chat)
-        message = chat.create_ephemeral_message(self._telegram.bot, receiver, text, entities)
-        message.html = parameters["text"]
-        chat.record_text(SentText(message, text, message.sent_ms, is_edit=False))
-        return message.to_dict()
-
-    def _find_asker(self, parameters: Json, chat: Chat) -> User | None:
-        """Find whose press or ephemeral message is answered. Telegram allows 15 seconds."""
-        press_id = parameters["ephemeral_message_parameters"].get("callback_query_id")
-        if press_id is not None:
-            press = self._telegram.presses.get(press_id)
-            return press.user if press else None
-        asked = chat.ephemeral_messages.get(parameters["reply_parameters"]["ephemeral_message_id"])
-        if asked is None:
-            return None
-        if asked.sent_ms < unix_ms() - _ANSWERABLE_MS:
-            raise bad_request("message to be replied not found")
-        return asked.sender
 
     async def _edit_message_text(self, parameters: Json) -> Json:
         chat = self._find_chat_id(parameters)
@@ -356,24 +321,6 @@ class Methods:
         self._telegram.prepared.append(content["message_text"])
         number = len(self._telegram.prepared)
         return {"id": f"prepared-{number}", "expiration_date": unix_ms() // 1_000 + 600}
-
-    async def _answer_guest_query(self, parameters: Json) -> Json:
-        """Post an answer that the bot can't edit by message ID, as it isn't in the chat."""
-        chat = self._telegram.guest_queries.pop(parameters["guest_query_id"], None)
-        if chat is None:
-            raise bad_request(
-                "query is too old and response timeout expired or query ID is invalid"
-            )
-        result = parameters["result"]
-        if result["type"] != "article" or not result["title"] or len(result["id"]) > 64:
-            raise self._problem(f"an answer that the fake doesn't know: {result}", "RESULT_INVALID")
-        content = result["input_message_content"]
-        text, entities = self._read_text(content | {"text": content["message_text"]})
-        message = chat.create_message(self._telegram.bot, text, entities)
-        message.html = content["message_text"]
-        message.keyboard = self._read_keyboard(result, chat)
-        chat.record_text(SentText(message, text, message.sent_ms, is_edit=False))
-        return {"inline_message_id": str(message.id)}
 
     def _problem(self, problem: str, description: str) -> ApiError:
         """Record a violation and reject the call."""

@@ -38,16 +38,14 @@ class FakeTelegram:
     Attributes:
         url, token: the bot's connection settings.
         bot: the bot's account.
-        is_old: emulate Bot API 9, without newer methods and fields.
-        supports_guests: whether users can mention the bot in chats that it hasn't joined.
-        guest_queries: unanswered guest queries and their chats.
+        is_old: emulate a Bot API server that doesn't know ``setMySettings``.
+        supports_guests: the bot's switch for guest mode, which has no effect here.
         has_mini_app: whether a Mini App is registered with @BotFather.
         faults: pending faults. Append to inject one.
         problems: the bot's violations of Telegram's rules, one line each.
         calls: counts by method and status, as in ``calls["sendMessage", 200]``.
         on_call: called with each call that the fake has handled.
         commands: the bot's menu, by scope.
-        private_commands: commands that only their sender and the bot see in a group.
         updates: unacknowledged updates.
         webhook_backoffs_s: the waits before a post is repeated; see ``REAL_BACKOFFS_S``.
     """
@@ -73,14 +71,12 @@ class FakeTelegram:
         self.chats: dict[int, Chat] = {}
         self.shared_message_ids = itertools.count(2 + next(ids) % 20_000 * 100_000)
         self.presses: dict[str, Press] = {}
-        self.guest_queries: dict[str, Chat] = {}
         self.faults: list[Fault] = []
         self.problems: list[str] = []
         self.calls: Counter[tuple[str, int]] = Counter()
         self.on_call: Callable[[Call], None] = lambda _: None
         self.commands: dict[str, list[Json]] = {}
         self.descriptions: dict[tuple[str, str], str] = {}  # by field and language code
-        self.private_commands: set[str] = set()
         self.prepared: list[str] = []  # texts of messages that players can send to any chat
         self.updates = UpdateQueue()
         self.limits = RateLimits(self.problems, is_unlimited=is_unlimited)

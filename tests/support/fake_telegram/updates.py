@@ -12,7 +12,7 @@ from tests.support.fake_telegram.errors import ApiError
 from tests.support.fake_telegram.text import Json
 from tests.support.fake_telegram.webhook import Webhook
 
-_ONLY_ON_REQUEST: Final = frozenset({"chat_member", "guest_message"})
+_ONLY_ON_REQUEST: Final = frozenset({"chat_member"})
 _OTHER_POLL: Final = (
     "terminated by other getUpdates request; make sure that only one bot instance is running"
 )

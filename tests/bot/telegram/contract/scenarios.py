@@ -7,7 +7,6 @@ running bot. The calls of a starting process name no chat, so each gets a Telegr
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -38,17 +37,13 @@ Count = Callable[[], int]
 
 @dataclass(slots=True)
 class Shared:
-    """What all cases share. ``bot`` has the running bot's settings.
-
-    ``locks`` keeps cases from using up each other's faults for a method that names no chat.
-    """
+    """What all cases share. ``bot`` has the running bot's settings."""
 
     bot: Settings
     services: Services
     session: aiohttp.ClientSession
     stop: asyncio.Event = field(default_factory=asyncio.Event)
     parts: list[asyncio.Task[None]] = field(default_factory=list)
-    locks: defaultdict[str, asyncio.Lock] = field(default_factory=lambda: defaultdict(asyncio.Lock))
 
 
 @dataclass(slots=True)
@@ -91,13 +86,6 @@ async def command_is_answered(case: Case) -> Count:
     case.fail_next_call(group)
     await group.send(group.owner, "/rules")
     return _count_texts(group, "The rules")
-
-
-async def ephemeral_command_is_answered(case: Case) -> Count:
-    group = case.open_group()
-    case.fail_next_call(group)
-    await group.send_privately(group.owner, "/top")
-    return _count_texts(group, "two or more players")
 
 
 async def guess_is_shown_on_the_board(case: Case) -> Count:
@@ -179,15 +167,6 @@ async def score_is_shown_by_the_next_press(case: Case) -> Count:
     if guess.answer.done():
         toasts.append(guess.answer.result())
     return lambda: sum("%" in toast for toast in toasts)
-
-
-async def guest_is_answered(case: Case) -> Count:
-    elsewhere = case.open_group()
-    async with case.shared.locks[case.fault.method]:
-        case.fail_next_call()
-        await elsewhere.summon_bot(elsewhere.owner)
-        await case.wait_for_failure()
-    return _count_texts(elsewhere, "Can you crack today's?")
 
 
 async def mini_app_gets_a_message_to_share(case: Case) -> Count:

@@ -53,7 +53,6 @@ Row = tuple[str, Scenario, tuple[int, int, int, int, int, int, int]]
 _IN_CHATS: Final[list[Row]] = [
     #                                                                      400 403 429 5xx timeout
     ("sendMessage",            scenarios.command_is_answered,               (0, 0, 1, 1, 1, 0, 1)),
-    ("sendMessage",            scenarios.ephemeral_command_is_answered,     (0, 0, 0, 0, 0, 0, 1)),
     ("editMessageText",        scenarios.guess_is_shown_on_the_board,       (1, 0, 1, 1, 1, 1, 1)),
     ("deleteMessage",          scenarios.round_is_revealed,                 (1, 0, 1, 1, 1, 1, 1)),
     ("deleteMessage",          scenarios.notice_is_deleted,                 (0, 0, 1, 1, 1, 1, 1)),
@@ -62,7 +61,6 @@ _IN_CHATS: Final[list[Row]] = [
     ("getChatAdministrators",  scenarios.admin_is_asked_to_try_again,       (1, 1, 1, 1, 1, 1, 1)),
     ("getChatMember",          scenarios.member_gets_the_link_to_the_daily, (1, 1, 1, 1, 1, 1, 1)),
     ("answerCallbackQuery",    scenarios.score_is_shown_by_the_next_press,  (1, 1, 1, 1, 1, 1, 2)),
-    ("answerGuestQuery",       scenarios.guest_is_answered,                 (0, 0, 0, 0, 0, 0, 1)),
 ]
 _ON_THEIR_OWN: Final[list[Row]] = [
     ("getMe",                  scenarios.bot_starts,                        (1, 1, 1, 1, 1, 1, 1)),

@@ -125,20 +125,6 @@ async def play_daily(telegram: FakeTelegram, bot: Settings, ben: User) -> None:
     await (await private.press(ben, offer, offer.labels[0])).answer
 
 
-async def ask_privately(telegram: FakeTelegram, ana: User) -> None:
-    """Get ephemeral answers, and an answer in a chat without the bot."""
-    group = telegram.supergroup("Quiet", ana)
-    await wait_until(lambda: "top" in telegram.private_commands, "the menus are published")
-    await group.send_privately(ana, "/top")
-    await group.wait_for("two or more players")
-    await group.send(ana, "/start")
-    await group.press(ana, await group.wait_for("Welcome"), "The rules")
-    assert (await group.wait_for("The rules")).receiver is ana
-    elsewhere = telegram.supergroup("Elsewhere", ana)
-    await elsewhere.summon_bot(ana)
-    await elsewhere.wait_for("Can you crack today's?")
-
-
 async def change_chat(telegram: FakeTelegram, bot: Settings, ana: User, ben: User) -> None:
     """Migrate a group, leave an old board behind, and change its members."""
     small = telegram.group("Small", ana, ben)
@@ -176,12 +162,12 @@ async def play(telegram: FakeTelegram, run_bot: RunBot, **changes: Any) -> None:
     ben = telegram.user("Ben")
     olga = telegram.user("Olga")
     operator_chat = telegram.private(olga).id
+    telegram.reads_all = False
     async with run_bot(calls_per_second=0, operator_chat=operator_chat, **changes) as bot:
-        await wait_until(lambda: telegram.supports_guests, "the bot has started")
+        await wait_until(lambda: telegram.reads_all, "the bot has started")
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(play_rounds(telegram, bot, ana, ben))
             tasks.create_task(play_daily(telegram, bot, telegram.user("Mira")))
-            tasks.create_task(ask_privately(telegram, ana))
             tasks.create_task(change_chat(telegram, bot, ana, ben))
             tasks.create_task(operate(telegram, bot, olga))
         await telegram.updates.wait_until_acknowledged()

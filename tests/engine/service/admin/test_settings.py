@@ -5,7 +5,6 @@ from collections.abc import Callable
 
 import pytest
 
-from bot.commands import CommandDispatcher
 from engine.game.messages import DeletionOffer, HelpPage, Reason, Refusal, SettingsMenu
 from engine.game.model import Account
 from engine.game.settings import OFF, ON, MenuPage, Setting
@@ -102,8 +101,6 @@ async def test_ignored_player_gets_no_answer_except_about_their_data(room: Room)
     assert await tap_guess(room, BEN) is Reason.IGNORED
     seal = await explain_seal(room.services, room.press(BEN), await room.round())
     assert seal == Refusal(Reason.IGNORED)
-    dispatcher = CommandDispatcher(room.services, "codemojex_bot")
-    assert await dispatcher.read_ephemeral_answer(room.press(BEN), "/top") is None
     assert await unsent(room.services) == before
     for text in ("/privacy", "/deleteme please"):
         await room.post(text, BEN, is_admin=False)
