@@ -236,7 +236,6 @@ def _build_sample_boards() -> tuple[Board, Board]:
         newest=None,
         guesses=0,
         players=0,
-        hints=(),
     )
     codes = drawn.secret[::-1]
     points = count_points(drawn.secret, codes)

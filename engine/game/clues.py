@@ -1,0 +1,58 @@
+"""What a round tells its players beside the scores: marks, and emoji that are ruled out."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from engine.game.rules import FULL_PLACE, STEP, count_points, is_probe
+
+MISSES_FOR_MARKS: Final = 3
+"""The best guess gets marks when this many guesses in a row fail to beat it."""
+
+Codes = tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Clues:
+    """The public state of a round, in emoji codes. Dailies have none.
+
+    ``best`` is the first guess that reached the highest score, and is empty before the first guess.
+    ``misses`` counts the guesses that failed to beat it. ``marked`` has the oldest guess first.
+    """
+
+    best: Codes = ()
+    misses: int = 0
+    marked: tuple[Codes, ...] = ()
+    ruled_out: frozenset[str] = frozenset()
+
+
+def add_guess(clues: Clues, secret: Codes, guess: Codes) -> Clues:
+    """Return the clues after a guess that nobody has tried before. Call it in scoring order."""
+    points = count_points(secret, guess)
+    if points == 0:
+        clues = _rule_out(clues, find_absent_at_zero(guess))
+    if is_probe(guess):
+        return clues
+    if not clues.best or points > count_points(secret, clues.best):
+        return replace(clues, best=guess, misses=0)
+    if clues.best in clues.marked:
+        return clues
+    clues = replace(clues, misses=clues.misses + 1)
+    if clues.misses < MISSES_FOR_MARKS:
+        return clues
+    clues = replace(clues, marked=(*clues.marked, clues.best))
+    return _rule_out(clues, set(clues.best) - set(secret))
+
+
+def find_absent_at_zero(guess: Sequence[str]) -> set[str]:
+    """Return the emoji that a score of 0 rules out.
+
+    At six places, the first and the last emoji also earn nothing if they belong at the other end.
+    """
+    if STEP * (len(guess) - 1) < FULL_PLACE:
+        return set(guess)
+    return set(guess[1:-1])
+
+
+def _rule_out(clues: Clues, codes: Iterable[str]) -> Clues:
+    return replace(clues, ruled_out=clues.ruled_out.union(codes))
