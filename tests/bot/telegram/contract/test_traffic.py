@@ -82,7 +82,7 @@ async def validator() -> AsyncIterator[asyncio.subprocess.Process]:
 
 
 async def play_rounds(telegram: FakeTelegram, bot: Settings, ana: User, ben: User) -> None:
-    """Play by typing and tapping, in a topic, with a pause and a vote."""
+    """Play by typing and tapping, in a topic, with a pause and a refusal."""
     forum = telegram.supergroup("Forum", ana, ben, is_forum=True)
     topic = await forum.open_topic(ana, "Games")
     await forum.set_status(telegram.bot, "administrator")
@@ -92,7 +92,7 @@ async def play_rounds(telegram: FakeTelegram, bot: Settings, ana: User, ben: Use
     await forum.wait_for("best so far")
     await tap(forum, ana, *live_boards(forum)[0].labels[:6], "Guess")
     await forum.send(ben, "/endgame", topic=topic)
-    await forum.wait_for("wants to end")
+    await forum.wait_for("can end it")
     await forum.send(ANONYMOUS_ADMIN, "/pause", topic=topic)
     notice = await forum.wait_for("The clock has stopped")
     await forum.send(ana, "/resume", topic=topic)

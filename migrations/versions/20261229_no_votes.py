@@ -1,0 +1,19 @@
+"""Drop the votes to end a round, and the unsent messages about them.
+
+Revision: 20261229_no_votes, after 20261229_marks.
+"""
+
+import sqlalchemy as sa
+from alembic import op
+
+revision = "20261229_no_votes"
+down_revision = "20261229_marks"
+
+# /deleteme rewrites a body with spaces after its colons.
+_DELETE_MESSAGES = "DELETE FROM outbox WHERE body LIKE :compact OR body LIKE :spaced"
+
+
+def upgrade() -> None:
+    op.drop_column("standings", "wants_end")
+    patterns = {"compact": '%"kind":"end_vote"%', "spaced": '%"kind": "end_vote"%'}
+    op.execute(sa.text(_DELETE_MESSAGES).bindparams(**patterns))
