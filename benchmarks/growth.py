@@ -29,7 +29,6 @@ from engine.game.request_id import RequestId
 from engine.game.rules import count_points
 from engine.ids import JOB, PLAYER, JobId, PlayerId
 from engine.service.core.context import Services
-from engine.service.play.contributions import add_contributions
 from engine.service.play.miniapp_views import read_room_view
 from engine.service.play.views import read_profile
 from engine.store.guesses import GuessRecord, add_guesses
@@ -79,7 +78,6 @@ class _PlayedRound:
         await score_all(services)
         (reveal,) = await unsent(services)
         assert isinstance(reveal.content, RoundOver)
-        await add_contributions(services, reveal)
 
     async def reset(self) -> None:
         """Open the round again, and delete its messages."""
