@@ -6,20 +6,18 @@ from alembic.runtime.migration import MigrationContext
 from sqlalchemy import Connection, select
 
 from engine.game.days import DAY_MS
-from engine.service.core.directory import register_player
-from engine.service.play.miniapp_views import read_record
-from engine.store.tables import leaderboards, player_records, room_records, rooms
+from engine.store.tables import leaderboards, player_records
 from migrations.run import open_transaction
 from tests.engine.service.conftest import pass_time, room, services
 from tests.support.room import ANA, BEN, Room, score_all
 
 __all__ = ["pass_time", "room", "services"]
 
-TOTALS = (leaderboards, player_records, room_records)
+TOTALS = (leaderboards, player_records)
 
 
 def read_totals(sql: Connection) -> list[set[object]]:
-    return [set(sql.execute(select(table))) for table in (*TOTALS, rooms)]
+    return [set(sql.execute(select(table))) for table in TOTALS]
 
 
 def migrate_again(sql: Connection) -> None:
@@ -28,10 +26,9 @@ def migrate_again(sql: Connection) -> None:
             op.drop_table(table.name)
         op.drop_index("ix_outbox_capped")
         op.drop_column("outbox", "is_capped")
-        op.drop_column("rooms", "streak_days")
-        op.drop_column("rooms", "last_opened_ms")
         op.create_index("ix_rounds_shared_wins", "rounds", ["room"])
         import_module("migrations.versions.20261225_totals").upgrade()
+        import_module("migrations.versions.20261229_no_records").upgrade()
 
 
 async def test_running_totals_equal_those_that_the_migration_computes(
@@ -51,8 +48,6 @@ async def test_running_totals_equal_those_that_the_migration_computes(
     await private.post(await private.wrong(), ANA)
     await score_all(room.services)
     await private.post("/endgame", ANA)  # puts the daily aside, so it does not count yet
-    ana = await register_player(room.services, ANA)
-    assert await read_record(room.services, (await room.round()).room, ana) == (4, 3, 2)
     async with open_transaction(room.services.database) as sql:
         totals = await sql.run_sync(read_totals)
         await sql.run_sync(migrate_again)
