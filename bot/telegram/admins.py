@@ -1,8 +1,9 @@
 """Caches the admins of chats, so that members cannot trigger Bot API calls without a bound."""
 
 import asyncio
+import json
 import time
-from typing import Final
+from typing import Final, NamedTuple
 
 import structlog
 from cachetools import TTLCache
@@ -10,7 +11,9 @@ from telegram import Bot
 from telegram.error import RetryAfter
 
 from bot.telegram.api import retry_after_s
+from engine import redis_keys
 from engine.retries import summarize_error
+from engine.service.core.context import Services
 from engine.service.core.requests import Request
 
 _FRESH_S: Final = 60
@@ -22,12 +25,22 @@ _MAX_CHATS: Final = 10_000
 _log = structlog.get_logger(__name__)
 
 
-class ChatAdmins:
-    """Asks Telegram for a chat's admins once a minute at most. Concurrent callers share a call."""
+class _AdminList(NamedTuple):
+    account_refs: frozenset[int]
+    asked_ms: int
 
-    def __init__(self, bot: Bot) -> None:
+
+class ChatAdmins:
+    """Asks Telegram for a chat's admins once a minute at most. Concurrent callers share a call.
+
+    Each process has its own lists, but only one process handles the update about a promotion, a
+    demotion or a departure. It stores the change in Redis, where it overrides all older lists.
+    """
+
+    def __init__(self, services: Services, bot: Bot) -> None:
+        self._services = services
         self._bot = bot
-        self._admins = TTLCache[int, frozenset[int]](_MAX_CHATS, _STALE_S)
+        self._lists = TTLCache[int, _AdminList](_MAX_CHATS, _STALE_S)
         self._calls = TTLCache[int, asyncio.Task[float]](_MAX_CHATS, _STALE_S)
 
     async def ask_if_admin(self, request: Request) -> bool | None:
@@ -36,23 +49,37 @@ class ChatAdmins:
             return not request.is_channel
         if request.location.is_private:
             return True
-        admins = await self.fetch(request.location.chat_ref)
-        if admins is None:
-            return None
-        return request.account.account_ref in admins
+        return await self.is_admin(request.location.chat_ref, request.account.account_ref)
 
-    async def fetch(self, chat_ref: int) -> frozenset[int] | None:
-        """Return the account IDs of a group's admins, or None if Telegram can't say."""
-        await asyncio.shield(self._refresh(chat_ref))
-        return self._admins.get(chat_ref)
-
-    def may_be_admin(self, chat_ref: int, sender_ref: int) -> bool:
-        """Check the cached list without waiting, and refresh it in the background if it is due."""
+    async def is_admin(self, chat_ref: int, sender_ref: int) -> bool | None:
+        """Return None if Telegram can't say."""
         if sender_ref == chat_ref:  # an anonymous admin, or a private chat
             return True
+        await asyncio.shield(self._refresh(chat_ref))
+        return await self._look_up(chat_ref, sender_ref)
+
+    async def may_be_admin(self, chat_ref: int, sender_ref: int) -> bool:
+        """Answer without waiting for Telegram. A list that is due is fetched in the background."""
+        if sender_ref == chat_ref:
+            return True
         self._refresh(chat_ref)
-        admins = self._admins.get(chat_ref)
-        return admins is None or sender_ref in admins
+        return await self._look_up(chat_ref, sender_ref) is not False
+
+    async def record_change(self, chat_ref: int, account_ref: int, *, is_admin: bool) -> None:
+        change = json.dumps([self._services.clock.now_ms(), is_admin])
+        key = redis_keys.admin_change(chat_ref, account_ref)
+        await self._services.redis.set(key, change, ex=_STALE_S)
+
+    async def _look_up(self, chat_ref: int, account_ref: int) -> bool | None:
+        admins = self._lists.get(chat_ref)
+        change = await self._services.redis.get(redis_keys.admin_change(chat_ref, account_ref))
+        if change is not None:
+            changed_ms, is_admin = json.loads(change)
+            if admins is None or changed_ms >= admins.asked_ms:
+                return bool(is_admin)
+        if admins is None:
+            return None
+        return account_ref in admins.account_refs
 
     def _refresh(self, chat_ref: int) -> asyncio.Task[float]:
         """Start a call if one is due, and return the chat's latest call."""
@@ -64,6 +91,7 @@ class ChatAdmins:
 
     async def _call_telegram(self, chat_ref: int) -> float:
         """Cache a chat's admins. Return the monotonic time in seconds when the next call is due."""
+        asked_ms = self._services.clock.now_ms()
         try:
             # Unlike getChatMember, this works in groups that hide their members.
             admins = await self._bot.get_chat_administrators(chat_ref)
@@ -71,5 +99,6 @@ class ChatAdmins:
             _log.warning("admin_unknown", chat=chat_ref, error=summarize_error(error))
             wait_s = retry_after_s(error) if isinstance(error, RetryAfter) else _RETRY_S
             return time.monotonic() + wait_s
-        self._admins[chat_ref] = frozenset(admin.user.id for admin in admins)
+        account_refs = frozenset(admin.user.id for admin in admins)
+        self._lists[chat_ref] = _AdminList(account_refs, asked_ms)
         return time.monotonic() + _FRESH_S

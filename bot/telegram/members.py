@@ -70,6 +70,10 @@ def is_in_chat(member: ChatMember) -> bool:
     return member.status not in {ChatMember.LEFT, ChatMember.BANNED}
 
 
+def is_admin(member: ChatMember) -> bool:
+    return member.status in {ChatMember.OWNER, ChatMember.ADMINISTRATOR}
+
+
 def is_muted(member: ChatMember) -> TypeGuard[ChatMemberRestricted]:
     return isinstance(member, ChatMemberRestricted) and not member.can_send_messages
 

@@ -40,10 +40,12 @@ class MenuPresses:
         assert menu is not None  # noqa: S101 - the allow-list has checked it
         location = locate_message(menu)
         request_id = Press(query.from_user.id, query.id).request_id
-        request = Request(location, to_account(query.from_user), request_id)
+        language = await read_language(self._services, query.from_user)
+        request = Request(location, to_account(query.from_user), request_id, language)
         # Estimate first: afterwards, the edit may already have used the chat's last call.
         wait_ms = await self._rate_limiter.estimate_menu_wait_ms(location)
         outcome = await self._apply(query, request, menu, action)
+        # Read it again: the press may have changed the language.
         renderer = Renderer(await read_language(self._services, query.from_user))
         if isinstance(outcome, Refusal):
             return Toast(renderer.render(outcome))
@@ -62,7 +64,8 @@ class MenuPresses:
         menu: MaybeInaccessibleMessage,
         action: MenuAction,
     ) -> Outcome | Refusal:
-        refusal = await check_admin(partial(self._admins.ask_if_admin, request))
+        ask_if_admin = partial(self._admins.ask_if_admin, request)
+        refusal = await check_admin(self._services, request, ask_if_admin)
         if refusal is not None:
             return refusal
         age_ms = self._services.clock.now_ms() - menu.date.timestamp() * 1_000

@@ -48,11 +48,11 @@ def build_urgent_copy(envelope: Envelope) -> Submission:
     )
 
 
-def may_be_urgent(envelope: Envelope, admins: ChatAdmins) -> bool:
+async def may_be_urgent(envelope: Envelope, admins: ChatAdmins) -> bool:
     """Whether an update gets an urgent copy. Its sender is verified when the copy runs."""
     if envelope.kind is not Kind.CONTROL:
         return False
-    return admins.may_be_admin(envelope.chat_ref, envelope.sender_ref)
+    return await admins.may_be_admin(envelope.chat_ref, envelope.sender_ref)
 
 
 class UpdateWorker(Worker):
@@ -79,7 +79,7 @@ class UpdateWorker(Worker):
         envelopes = [read_envelope(json.loads(job.payload)) for job in jobs]
         if updates.is_urgent(jobs[0].group):
             for envelope in envelopes:
-                if await self._is_from_admin(envelope):
+                if await self._processor.admins.is_admin(envelope.chat_ref, envelope.sender_ref):
                     await self._handle_control(envelope, twin=build_job(envelope))
             return
         weight = math.ceil(len(jobs) / _OPTIONS.batch)  # a claim grows with the chat's weight
@@ -98,7 +98,7 @@ class UpdateWorker(Worker):
             # keeps iterations short: a quiet room's guess needs dozens of them until its answer.
             async with chat_turns, self._turn:
                 await asyncio.sleep(0)
-            if may_be_urgent(envelope, self._processor.admins):
+            if await may_be_urgent(envelope, self._processor.admins):
                 await self._handle_control(envelope, twin=build_urgent_copy(envelope))
             else:
                 await self._handle_once(envelope)
@@ -114,12 +114,6 @@ class UpdateWorker(Worker):
         if job_id not in self._handled:
             await self._processor.process(envelope.update)
             self._handled[job_id] = None
-
-    async def _is_from_admin(self, envelope: Envelope) -> bool:
-        if envelope.sender_ref == envelope.chat_ref:  # an anonymous admin, or a private chat
-            return True
-        admins = await self._processor.admins.fetch(envelope.chat_ref)
-        return admins is not None and envelope.sender_ref in admins
 
 
 def _split_into_steps(envelopes: Sequence[Envelope]) -> Iterator[Iterable[list[Envelope]]]:

@@ -1,9 +1,14 @@
-"""Who may play where. Typed messages, buttons and the Mini App all pass these checks."""
+"""Who may do what, and where: admin rights, bans, the game's topic and pauses.
+
+Typed messages, buttons and the Mini App all pass these checks, and decide none of them on their
+own. ``tests/bot/telegram/test_rules.py`` tries every rule on every path.
+"""
 
 from collections.abc import Awaitable, Callable, Collection
+from dataclasses import replace
 
 from engine.game.messages import Reason, Refusal
-from engine.game.model import ChatLocation
+from engine.game.model import ChatLocation, Room
 from engine.game.request_id import is_shown_outside_chat
 from engine.service.core.context import Services
 from engine.service.core.requests import Request
@@ -14,14 +19,23 @@ AskIfAdmin = Callable[[], Awaitable[bool | None]]
 """Checks whether the sender is a chat admin. Returns None if the check fails."""
 
 
-async def check_admin(ask_if_admin: AskIfAdmin, refusal: Refusal | None = None) -> Refusal | None:
-    """Return None for an admin. ``refusal`` replaces the usual answer to a member."""
+async def check_admin(
+    services: Services, request: Request, ask_if_admin: AskIfAdmin, refusal: Refusal | None = None
+) -> Refusal | None:
+    """Return None for an admin. ``refusal`` replaces the usual answer to a member.
+
+    Admins pass in every topic, and even if they are ignored, so that they can undo both settings.
+    """
     is_admin = await ask_if_admin()
+    if is_admin:
+        return None
+    if await is_ignored(services, request):
+        return Refusal(Reason.IGNORED)
     if is_admin is None:
         return Refusal(Reason.ADMIN_UNKNOWN)
-    if not is_admin:
-        return refusal or Refusal(Reason.NOT_ADMIN)
-    return None
+    # Buttons and the Mini App name an anonymous admin's own account, which Telegram may not list.
+    may_be_anonymous = is_shown_outside_chat(request.request_id)
+    return replace(refusal or Refusal(Reason.NOT_ADMIN), may_be_anonymous_admin=may_be_anonymous)
 
 
 def find_access_refusal(
@@ -54,3 +68,18 @@ async def check_access(services: Services, request: Request) -> Refusal | None:
         if request.account_ref is not None:
             bans = await find_bans(sql, settings.chat, request.account_ref)
     return find_access_refusal(request, settings.only_thread, bans)
+
+
+async def is_ignored(services: Services, request: Request) -> bool:
+    """Whether a group ignores the sender. Nothing that they send may cause a post there."""
+    refusal = await check_access(services, request)
+    return refusal is not None and refusal.reason is Reason.IGNORED
+
+
+def find_pause_refusal(room: Room) -> Refusal | None:
+    """Return a refusal if an operator or the chat paused the room, otherwise None."""
+    if room.paused_by_operator:
+        return Refusal(Reason.PAUSED_BY_OPERATOR)
+    if room.paused_by_chat:
+        return Refusal(Reason.PAUSED)
+    return None

@@ -5,11 +5,13 @@ from telegram import Bot
 
 from bot.telegram import admins
 from bot.telegram.admins import ChatAdmins
+from engine.service.core.context import Services
 from tests.support.fake_telegram import Chat, FakeTelegram, Fault, User
 
 
 @pytest.mark.parametrize(("status", "wait_s"), [(429, 30), (500, 0)])
 async def test_concurrent_asks_share_a_call_and_the_list_outlasts_a_failure(
+    services: Services,
     telegram: FakeTelegram,
     group: Chat,
     ana: User,
@@ -21,10 +23,10 @@ async def test_concurrent_asks_share_a_call_and_the_list_outlasts_a_failure(
     monkeypatch.setattr(admins, "_FRESH_S", 0)
     method = "getChatAdministrators"
     async with Bot(telegram.token, base_url=f"{telegram.url}/bot") as bot:
-        cache = ChatAdmins(bot)
-        assert cache.may_be_admin(group.id, 1), "the list is not known yet"
-        await asyncio.gather(*(cache.fetch(group.id) for _ in range(20)))
+        cache = ChatAdmins(services, bot)
+        assert await cache.may_be_admin(group.id, 1), "the list is not known yet"
+        await asyncio.gather(*(cache.is_admin(group.id, 1) for _ in range(20)))
         telegram.faults.append(Fault(method, times=20, status=status, retry_after_s=wait_s))
         for _ in range(20):
-            assert await cache.fetch(group.id) == frozenset([ana.id])
+            assert await cache.is_admin(group.id, ana.id)
     assert telegram.calls[method, 200] == telegram.calls[method, status] == 1

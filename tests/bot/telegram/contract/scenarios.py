@@ -172,7 +172,9 @@ async def score_is_shown_by_the_next_press(case: Case) -> Count:
 async def mini_app_gets_a_message_to_share(case: Case) -> Count:
     """Without one, it shares a link."""
     bot = await case.start_bot()
-    access = TelegramAccess(case.shared.services, bot, b"key", ChatAdmins(bot))
+    access = TelegramAccess(
+        case.shared.services, bot, b"key", ChatAdmins(case.shared.services, bot)
+    )
     case.fail_next_call()
     message_id = await access.prepare_message(1, "Title", "Text")
     return lambda: message_id is not None
