@@ -30,3 +30,21 @@ async def test_concurrent_asks_share_a_call_and_the_list_outlasts_a_failure(
         for _ in range(20):
             assert await cache.is_admin(group.id, ana.id)
     assert telegram.calls[method, 200] == telegram.calls[method, status] == 1
+
+
+async def test_change_of_rank_reaches_every_process_until_a_newer_list_replaces_it(
+    services: Services,
+    telegram: FakeTelegram,
+    group: Chat,
+    ana: User,
+    ben: User,
+) -> None:
+    async with Bot(telegram.token, base_url=f"{telegram.url}/bot") as bot:
+        handling, other, later = [ChatAdmins(services, bot) for _ in range(3)]
+        assert await other.is_admin(group.id, ana.id)
+        await handling.record_change(group.id, ana.id, is_admin=False)
+        await handling.record_change(group.id, ben.id, is_admin=True)
+        assert not await other.is_admin(group.id, ana.id)
+        assert await other.may_be_admin(group.id, ben.id)
+        services.clock._offset_ms += 1_000
+        assert await later.is_admin(group.id, ana.id)

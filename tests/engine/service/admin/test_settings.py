@@ -5,7 +5,8 @@ from collections.abc import Callable
 
 import pytest
 
-from engine.game.messages import DeletionOffer, HelpPage, Reason, Refusal, SettingsMenu
+from bot.commands import COMMANDS
+from engine.game.messages import DeletionOffer, Reason, Refusal, SettingsMenu
 from engine.game.model import Account
 from engine.game.settings import OFF, ON, MenuPage, Setting
 from engine.service.admin.bans import forget_ended_mutes, record_mute
@@ -17,6 +18,7 @@ from engine.service.play.intake import GuessIntake
 from engine.service.play.seals import explain_seal
 from engine.service.privacy import accept_deletion
 from engine.store.daily import read_player_zone
+from engine.store.rounds import find_round
 from tests.engine.service.daily.playing import play_from, private_chat
 from tests.support.room import ANA, BEN, MIRA, Room, score_all, unsent
 
@@ -90,29 +92,39 @@ async def test_zone_of_the_private_menu_is_the_players_own(services: Services) -
         assert await read_player_zone(sql, player) == "Pacific/Auckland"
 
 
-async def test_ignored_player_gets_no_answer_except_about_their_data(room: Room) -> None:
+async def test_no_command_of_an_ignored_player_gets_an_answer(room: Room) -> None:
     await room.post("/newgame")
     await room.post("/ignore", replied_to=BEN)
     before = await unsent(room.services)
-    commands = ("/g 1", "/newgame", "/newgame boo", "/endgame", "/top", "/today", "/pause")
-    for text in (await room.secret(), *commands):
-        assert await room.post(text, BEN, is_admin=False) is Outcome.REFUSED
-    assert await Room(room.services, thread=7).post("/g 1", BEN) is Outcome.REFUSED
-    assert await tap_guess(room, BEN) is Reason.IGNORED
+    new_topic = Room(room.services, thread=7)
+    for command in COMMANDS:
+        for location in (room, new_topic):
+            await location.post(f"/{command.name}@codemojex_bot", BEN, is_admin=False)
     seal = await explain_seal(room.services, room.press(BEN), await room.round())
     assert seal == Refusal(Reason.IGNORED)
     assert await unsent(room.services) == before
-    for text in ("/privacy", "/deleteme please"):
-        await room.post(text, BEN, is_admin=False)
-    assert len(await room.messages(HelpPage)) == len(await room.messages(DeletionOffer)) == 1
-    assert await tap_guess(room, MIRA) is Outcome.ACCEPTED
-    assert await Room(room.services, -2).post("/newgame", BEN) is Outcome.ACCEPTED
+
+
+async def test_starter_who_never_guesses_can_be_ignored_until_the_next_round(room: Room) -> None:
+    for starter in (MIRA, BEN):
+        await room.post("/newgame", starter)
+        previous = await room.round()
+        await room.post("/endgame")
+        (listed,) = (await read_view(room)).players
+        assert listed.account == starter
+    assert await room.choose(Setting.IGNORE, listed.player) is Outcome.ACCEPTED
+    assert await room.post("/newgame", BEN) is Outcome.REFUSED
+    await room.post("/newgame")
+    async with room.services.database.reading() as sql:
+        forgotten = await find_round(sql, previous.id)
+    assert forgotten is not None
+    assert forgotten.opened_by is None
 
 
 async def test_deleteme_removes_an_ignored_players_name_but_only_admins_let_them_back(
     room: Room,
 ) -> None:
-    await room.post("/newgame")
+    await room.post("/newgame", BEN)
     await tap_guess(room, BEN)
     await score_all(room.services)
     (troll,) = (await read_view(room)).players
