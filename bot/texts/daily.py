@@ -103,6 +103,8 @@ def _render_finished(translator: Translator, over: DailyFinished) -> str:
         lines.append(translator.text("daily_next", time=countdown))
     else:
         lines.append(translator.text("daily_next_ready"))
+    if not over.is_zone_known:
+        lines.append(translator.text("daily_utc"))
     return "\n".join(lines)
 
 
@@ -120,16 +122,14 @@ def render_shared(translator: Translator, over: DailyFinished, link: str) -> str
 
 
 def _render_standings(translator: Translator, standings: DailyStandings) -> str:
+    """The message is never edited, so it must stay true when more members solve the code."""
     lines = [
         f"🧩 <b>{render_title(translator, standings.day)}</b>",
         translator.text("daily_invitation", guesses=DAILY.max_guesses),
-        "",
     ]
     if standings.solved:
-        lines.append(translator.text("daily_solved_so_far"))
+        lines += ["", translator.text("daily_first_solvers")]
         lines += _list_results(translator, standings)
-    else:
-        lines.append(translator.text("daily_unsolved_so_far"))
     if standings.streak > 1:
         lines += ["", translator.text("daily_streak", standings.streak)]
     return "\n".join(lines)

@@ -1,12 +1,13 @@
 """Renders the pages of the /settings menu, pauses, and the names of time zones."""
 
-import unicodedata
+from unicodedata import normalize  # noqa: TID251 - a letter's decomposition never changes
 from zoneinfo import ZoneInfo
 
+import regex
 from babel.dates import get_timezone_location
 
 from bot.texts.translations import get_locale
-from bot.texts.translator import Translator
+from bot.texts.translator import Translator, render_time_of_day
 from engine.game.days import render_clock, render_clock_at_offset
 from engine.game.rules import SIZES
 from engine.game.settings import MenuPage, Setting
@@ -77,12 +78,11 @@ def render_size(translator: Translator, name: str) -> str:
 
 
 def render_pause(translator: Translator, pause: PauseView) -> str:
-    """Say who paused, and until when. Apps show the time in each reader's own zone."""
+    """Say who paused, and until when."""
     name = translator.render_admin(pause.name, by_operator=pause.by_operator)
     if pause.ends_ms is None:
         return translator.text("pause_open", name=name)
-    clock = render_clock(pause.ends_ms, pause.time_zone)
-    time = f'<tg-time unix="{pause.ends_ms // 1_000}" format="t">{clock}</tg-time>'
+    time = render_time_of_day(pause.ends_ms, pause.time_zone)
     return translator.text("pause_until", name=name, time=time)
 
 
@@ -109,8 +109,7 @@ def label_zones(translator: Translator, offset_minutes: int, now_ms: int) -> dic
 
 def strip_accents(name: str) -> str:
     """Return a name in capitals without accents, for sorting."""
-    letters = unicodedata.normalize("NFD", name.upper())
-    return "".join(letter for letter in letters if not unicodedata.combining(letter))
+    return regex.sub(r"\p{M}", "", normalize("NFD", name.upper()))
 
 
 def _render_place(translator: Translator, zone: Zone) -> str:
@@ -125,5 +124,6 @@ def _render_city(translator: Translator, info: ZoneInfo) -> str:
 
 
 def _draw_flag(country: str) -> str:
-    letters = [unicodedata.lookup(f"REGIONAL INDICATOR SYMBOL LETTER {each}") for each in country]
+    offset = ord("\N{REGIONAL INDICATOR SYMBOL LETTER A}") - ord("A")
+    letters = [chr(ord(each) + offset) for each in country]
     return "".join(letters)

@@ -6,6 +6,7 @@ from typing import Literal
 
 from bot.texts.names import name_html
 from bot.texts.translations import ENGLISH, TRANSLATIONS, find_plural
+from engine.game.days import render_clock
 from engine.game.rules import STEP, percent
 
 GuessBy = Literal["message", "reply", "letters"]
@@ -67,6 +68,12 @@ class Translator:
     def render_countdown(self, at_ms: int, remaining_ms: int) -> str:
         time = self.text("in_time", time=self.render_duration(remaining_ms))
         return f'<tg-time unix="{at_ms // 1_000}" format="r">{time}</tg-time>'
+
+
+def render_time_of_day(time_ms: int, time_zone: str) -> str:
+    """Apps show the time in each reader's own zone. Old apps show it in ``time_zone``."""
+    clock = render_clock(time_ms, time_zone)
+    return f'<tg-time unix="{time_ms // 1_000}" format="t">{clock}</tg-time>'
 
 
 def code(emoji: Iterable[str]) -> str:

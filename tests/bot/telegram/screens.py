@@ -213,7 +213,7 @@ async def photograph_group_daily(
     await press.answer
     await photograph_daily(browser, bot, private, player, "en")
     await group.send(player, "/today")
-    await group.wait_for("Cracked so far")
+    await group.wait_for("The first to crack it")
     await take(browser, "daily-group", group, player, last=2, width=360)
 
 

@@ -30,7 +30,7 @@ async def test_member_solves_the_code_alone_and_the_group_sees_no_spoiler(
 ) -> None:
     await group.send(ben, "/today")
     private = telegram.private(ben)
-    await open_from(await group.wait_for("Nobody here has cracked it yet"), ben, private)
+    await open_from(await group.wait_for("a new code every day"), ben, private)
     daily = await read_round(bot, private)
     secret = daily.theme.emoji_of(daily.secret)
     (absent, *_) = set(daily.theme.emoji_of(daily.keyboard)) - set(secret)
@@ -53,7 +53,7 @@ async def test_member_solves_the_code_alone_and_the_group_sees_no_spoiler(
     assert not any(emoji in copied + standings.text for emoji in secret)
     await group.send_service(ben, {"left_chat_member": ben.to_dict()})
     await group.send(ana, "/today")
-    await group.wait_for("Nobody here has cracked it yet", 2)
+    assert "Ben" not in (await group.wait_for("a new code every day", 3)).text
     telegram.assert_clean()
 
 
@@ -61,7 +61,7 @@ async def test_stranger_who_presses_in_a_public_group_does_not_count_there(
     telegram: FakeTelegram, bot: Settings, group: Chat, ana: User, ben: User
 ) -> None:
     await group.send(ana, "/today")
-    message = await group.wait_for("Nobody here has cracked it yet")
+    message = await group.wait_for("a new code every day")
     await group.set_status(telegram.bot, "administrator")
     await group.set_status(ben, "left")
     private = telegram.private(ben)
@@ -70,7 +70,24 @@ async def test_stranger_who_presses_in_a_public_group_does_not_count_there(
     await private.send(ben, "".join(daily.theme.emoji_of(daily.secret)))
     await private.wait_for("with your first guess!")
     await group.send(ana, "/today")
-    await group.wait_for("Nobody here has cracked it yet", 2)
+    assert "Ben" not in (await group.wait_for("a new code every day", 2)).text
+
+
+async def test_result_says_utc_and_offers_the_time_zone_until_one_is_known(
+    telegram: FakeTelegram, bot: Settings, group: Chat, ben: User
+) -> None:
+    private = telegram.private(ben)
+    await group.send(ben, "/today")
+    await open_from(await group.wait_for("a new code every day"), ben, private)
+    daily = await read_round(bot, private)
+    await private.send(ben, "".join(daily.theme.emoji_of(daily.secret)))
+    await private.press(ben, await private.wait_for("midnight UTC"), "🕒 Time zone")
+    menu = await private.wait_for("What time is it where you are?")
+    await private.press(ben, menu, data="c:zone:UTC")
+    await private.send(ben, "/today")
+    result = await private.wait_for("with your first guess!", 2)
+    assert "UTC" not in result.text
+    assert "🕒 Time zone" not in result.labels
 
 
 async def test_loser_sees_the_code_and_can_check_its_seal_after_it_closes(

@@ -16,6 +16,8 @@ from bot.texts.names import clean_name, name_html
         ("Z\u0335\u0336\u0337\u0338\u0339algo", None, "Z\u0335\u0336algo"),
         ("نیم\u200cفاصله", None, "نیم\u200cفاصله"),
         ("👨‍👩‍👧", None, "👨‍👩‍👧"),
+        ("Mia 🩷", None, "Mia 🩷"),
+        ("\U0001faff", None, "\U0001faff"),
         ("x" * 100, None, "x" * 23 + "…"),
     ],
 )

@@ -146,7 +146,7 @@ async def admin_is_asked_to_try_again(case: Case) -> Count:
 async def member_gets_the_link_to_the_daily(case: Case) -> Count:
     group = case.open_group()
     await group.send(group.owner, "/today")
-    standings = await group.wait_for("Nobody here")
+    standings = await group.wait_for("a new code every day")
     case.fail_next_call(group)
     press = await group.press(group.owner, standings, "Today's code")
     return lambda: press.url.endswith("?start=today")

@@ -1,0 +1,75 @@
+"""Reads a duration that an admin typed, such as ``1h30`` or ``for 2 hours``.
+
+The words come from the ``typed_*`` lists of all language files, because admins don't always type in
+their chat's language. A number without a unit means minutes.
+"""
+
+import math
+import re
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from bot.texts.translations import TRANSLATIONS
+
+_DAY_S: Final = 86_400
+
+
+def _collect_words(seconds_by_key: Mapping[str, int]) -> dict[str, int]:
+    seconds_by_word = {}
+    for key, seconds in seconds_by_key.items():
+        for sentences in TRANSLATIONS.values():
+            seconds_by_word |= dict.fromkeys(sentences[key].split(", "), seconds)
+    return seconds_by_word
+
+
+def _match_any(words: Iterable[str]) -> str:
+    """Build a pattern for one of the words that no other letter follows."""
+    longest_first = sorted(words, key=len, reverse=True)
+    return rf"(?:{'|'.join(map(re.escape, longest_first))})(?![^\W\d])"
+
+
+_UNITS: Final = _collect_words(
+    {
+        "typed_seconds": 1,
+        "typed_minutes": 60,
+        "typed_hours": 3_600,
+        "typed_days": _DAY_S,
+        "typed_longer_units": 7 * _DAY_S,  # too long for a pause, whichever it is
+    }
+)
+_PHRASES: Final = _collect_words(
+    {"typed_half_an_hour": 1_800, "typed_an_hour": 3_600, "typed_two_hours": 7_200}
+)
+_NUMBER: Final = r"\d{1,64}(?:[.,\u066b]\d\d?)?"
+_BARE_NUMBER: Final = rf"{_NUMBER}(?![\w:]|[.,]\d)"
+_AMOUNT: Final = rf"(?:{_NUMBER} ?{_match_any(_UNITS)}|{_match_any(_PHRASES)})"
+_AND: Final = r",? ?(?:[^\W\d]{1,3} ?)??"
+_DURATION: Final = re.compile(
+    rf"(?<![\w.,:]){_AMOUNT}(?:{_AND}{_AMOUNT}){{0,2}}(?: ?{_BARE_NUMBER})?|^{_BARE_NUMBER}"
+)
+_PART: Final = re.compile(
+    rf"(?P<number>{_NUMBER}) ?(?P<unit>{_match_any(_UNITS)})?|(?P<phrase>{_match_any(_PHRASES)})"
+)
+
+
+def find_duration(text: str) -> str | None:
+    """Return the first duration in a text, in lowercase. A bare number counts only at the start."""
+    words = " ".join(text.lower().split())
+    found = _DURATION.search(words)
+    return found[0] if found else None
+
+
+def read_minutes(text: str) -> int | None:
+    """Return the first duration in a text in minutes, rounded up, or None if there is none."""
+    duration = find_duration(text)
+    if duration is None:
+        return None
+    seconds = sum(_count_seconds(part) for part in _PART.finditer(duration))
+    return math.ceil(round(seconds) / 60)
+
+
+def _count_seconds(part: re.Match[str]) -> float:
+    if part["phrase"]:
+        return _PHRASES[part["phrase"]]
+    number = float(re.sub(r"\D", ".", part["number"]))
+    return number * _UNITS.get(part["unit"], 60)
