@@ -48,7 +48,7 @@ async def test_group_uses_the_admin_language_and_toasts_use_the_player_language(
     for emoji in round_.theme.emoji_of(round_.secret):
         await read_toast(group, lucia, emoji)
     assert "¡Lo descifraste!" in await read_toast(group, lucia, "Проверь")
-    await group.wait_for("разгадывает код!")
+    await group.wait_for("Код разгадан!")
 
 
 @pytest.mark.usefixtures("bot")
