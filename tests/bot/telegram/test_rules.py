@@ -73,8 +73,10 @@ class Scene:
             await self.settle()
 
     async def press(self, action: callback_data.Action) -> str:
-        newest = self.chat.sent[-1].message
-        press = await self.chat.press(self.player, newest, data=callback_data.encode(action))
+        in_general = [sent.message for sent in self.chat.sent if not sent.message.topic]
+        press = await self.chat.press(
+            self.player, in_general[-1], data=callback_data.encode(action)
+        )
         toast = await asyncio.wait_for(press.answer, TIMEOUT_S)
         return toast + press.url
 
