@@ -15,7 +15,7 @@ _DAY_S: Final = 86_400
 
 
 def _collect_words(seconds_by_key: Mapping[str, int]) -> dict[str, int]:
-    seconds_by_word = {}
+    seconds_by_word: dict[str, int] = {}
     for key, seconds in seconds_by_key.items():
         for sentences in TRANSLATIONS.values():
             seconds_by_word |= dict.fromkeys(sentences[key].split(", "), seconds)

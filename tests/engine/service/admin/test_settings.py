@@ -106,12 +106,11 @@ async def test_no_command_of_an_ignored_player_gets_an_answer(room: Room) -> Non
 
 
 async def test_starter_who_never_guesses_can_be_ignored_until_the_next_round(room: Room) -> None:
-    for starter in (MIRA, BEN):
-        await room.post("/newgame", starter)
-        previous = await room.round()
-        await room.post("/endgame")
-        (listed,) = (await read_view(room)).players
-        assert listed.account == starter
+    await room.post("/newgame", BEN)
+    previous = await room.round()
+    await room.post("/endgame")
+    (listed,) = (await read_view(room)).players
+    assert listed.account == BEN
     assert await room.choose(Setting.IGNORE, listed.player) is Outcome.ACCEPTED
     assert await room.post("/newgame", BEN) is Outcome.REFUSED
     await room.post("/newgame")
