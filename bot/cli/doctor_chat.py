@@ -171,7 +171,8 @@ class _ChatCheck:
         if self._settings.public_url and self._bot.bot.has_main_web_app:
             room = RoomId(ROOM + _INVALID_ID)
             miniapp_url = miniapp_link(self._bot.username, self._settings.signing_key, room)
-        return build_round_keyboard(renderer, board.round, board.keyboard, miniapp_url)
+        room_id = RoomId(ROOM + _INVALID_ID)
+        return build_round_keyboard(renderer, room_id, board.round, board.keyboard, miniapp_url)
 
     @contextmanager
     def _step(self, action: str, fallback_remedy: str = _CHECK_NETWORK) -> Iterator[None]:
@@ -228,16 +229,14 @@ def _build_sample_boards() -> tuple[Board, Board]:
         size=size,
         theme=theme,
         keyboard=theme.emoji_of(drawn.keyboard),
-        commitment=drawn.commitment,
         state="open",
         deadline_ms=time.time_ns() // 1_000_000 + _ROUND_MS,
         remaining_ms=_ROUND_MS,
         best=(),
         newest=None,
         guesses=0,
-        players=0,
     )
     codes = drawn.secret[::-1]
     points = count_points(drawn.secret, codes)
     guess = ScoredGuess(theme.emoji_of(codes), points, "Test", PlayerId(PLAYER + _INVALID_ID))
-    return board, replace(board, best=(guess,), newest=guess, guesses=1, players=1)
+    return board, replace(board, best=(guess,), newest=guess, guesses=1)

@@ -45,7 +45,7 @@ def render_board(translator: Translator, board: Board, day: int) -> str:
     lines += [render_marked_guess(translator, guess) for guess in board.best]
     absent = _list_absent(board.best)
     if absent:
-        lines.append(translator.text("daily_absent", emoji=code(absent)))
+        lines.append(translator.text("ruled_out", emoji=code(absent)))
     return "\n".join(lines)
 
 

@@ -7,7 +7,7 @@ from typing import Literal
 from bot.texts.names import name_html
 from bot.texts.translations import ENGLISH, TRANSLATIONS, find_plural
 from engine.game.days import render_clock
-from engine.game.rules import STEP, percent
+from engine.game.rules import FULL_PLACE, STEP, Size, percent
 
 GuessBy = Literal["message", "reply", "letters"]
 """How players can guess beside tapping: by a message; by a reply, if the bot sees no other
@@ -64,6 +64,17 @@ class Translator:
         if STEP % places == 0:
             return f"{percent(points, places)}%"
         return str(points)
+
+    def describe_size(self, size: Size) -> dict[str, object]:
+        """Return the placeholder values for a size. ``near`` is the score one place off."""
+        return {
+            "places": size.places,
+            "emoji_count": size.emoji,
+            "full": self.render_score(FULL_PLACE, size.places),
+            "near": self.render_score(FULL_PLACE - STEP, size.places),
+            "far": self.render_score(FULL_PLACE - 2 * STEP, size.places),
+            "total": self.render_score(size.full_score, size.places),
+        }
 
     def render_countdown(self, at_ms: int, remaining_ms: int) -> str:
         time = self.text("in_time", time=self.render_duration(remaining_ms))

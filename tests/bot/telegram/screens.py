@@ -6,6 +6,10 @@ import asyncio
 import html
 import random
 import re
+from base64 import b64encode
+from collections.abc import Sequence
+from functools import partial
+from itertools import cycle
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +19,7 @@ from pydantic import SecretStr
 from bot.cli.serve import serve_telegram
 from bot.settings import Settings
 from bot.texts.render import Renderer
+from engine.game.model import Round
 from engine.game.themes import THEMES
 from tests.bot.telegram.guessing import (
     choose,
@@ -32,6 +37,7 @@ from tests.support.waiting import wait_until
 STYLE: Final = Path(__file__).with_suffix(".css").read_text(encoding="utf-8")
 _KEYBOARD: Final = " ".join((*THEMES["fruits"].emoji, *THEMES["animals"].emoji))
 _SETTINGS_ZONES: Final = {"en": "Europe/Berlin", "ru": "Europe/Moscow", "ar": "Africa/Cairo"}
+_PLAYERS: Final = {"en": ("Ana", "Ben", "Mira"), "ar": ("لينا", "عمر", "Sam")}
 _TIME: Final = re.compile(r"<tg-time[^>]*>(.*?)</tg-time>")
 
 
@@ -56,7 +62,7 @@ def draw(message: Message, viewer: User) -> str:
 
 async def take(
     browser: Browser,
-    name: str,
+    name: str | None,
     chat: Chat,
     viewer: User,
     *,
@@ -65,8 +71,8 @@ async def take(
     width: int = 390,
     has_keyboard: bool = False,
     is_small: bool = False,
-) -> None:
-    """Draw a chat's last messages, and a toast above them.
+) -> bytes:
+    """Draw a chat's last messages, and a toast above them. Save the PNG if it has a ``name``.
 
     ``has_keyboard``: draw them as a small phone shows them while its emoji keyboard is open.
     ``is_small``: draw them at that phone's height, without a keyboard.
@@ -90,8 +96,33 @@ async def take(
         f"<header>{html.escape(title)}<small>{members}</small></header>{aside}"
         f"<main>{''.join(draw(message, viewer) for message in messages)}</main>{footer}"
     )
-    await page.screenshot(path=SCREENS / f"{name}.png", full_page=not footer)
+    path = SCREENS / f"{name}.png" if name else None
+    picture = await page.screenshot(path=path, full_page=not footer)
     await page.close()
+    return picture
+
+
+def make_guesses(round_: Round) -> list[tuple[str, ...]]:
+    """Six guesses for five places. The first scores 0, and the last brings marks for the third."""
+    absent = [code for code in round_.keyboard if code not in round_.secret]
+    emoji = round_.theme.emoji_of([*round_.secret, *absent])
+    by_letter = dict(zip("abcdefghijkl", emoji, strict=True))
+    rows = ("fghij", "kadlb", "acbke", "lcbke", "kcbae", "adlke")
+    return [tuple(map(by_letter.__getitem__, row)) for row in rows]
+
+
+async def guess_by_taps(chat: Chat, player: User, guess: Sequence[str], renderer: Renderer) -> None:
+    """Guess, and wait until the board shows it."""
+    label = renderer.text("button_guess")
+    board = [message for message in chat.messages.values() if label in message.labels][-1]
+    for pressed in (*guess, label):
+        press = await chat.press(player, board, pressed)
+        await press.answer
+
+    def is_shown() -> bool:
+        return player.first_name in board.text.split("\n")[-1]
+
+    await wait_until(is_shown, "the board shows the guess")
 
 
 async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) -> None:
@@ -119,19 +150,10 @@ async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) ->
         round_, rng = await read_round(bot, group), random.Random(5)
         secret = round_.theme.emoji_of(round_.secret)
         keyboard = round_.theme.emoji_of(round_.keyboard)
-        for number, player in enumerate((theo, mira, ben, ana, ben, mira, ana)):
-            guess = list(secret)
-            for _ in range(max(1, 6 - number)):
-                guess[rng.randrange(5)] = rng.choice(
-                    [emoji for emoji in keyboard if emoji not in guess]
-                )
-            await tap(group, player, *guess, "Guess")
-        await group.wait_for("7 guesses")
-        typed = [secret[0], secret[2], secret[1], *secret[3:]]
-        await group.send(ben, "".join(typed))
-        await group.wait_for("8 guesses")
+        for player, guess in zip(cycle((theo, mira, ben, ana)), make_guesses(round_)):
+            await guess_by_taps(group, player, guess, Renderer())
         toast = await tap(group, mira, *secret[:3])
-        await take(browser, "chat-board", group, ben, toast=toast, last=2)
+        await take(browser, "chat-board", group, ben, toast=toast, last=1)
         names = (
             "Noor",
             "Emil",
@@ -167,6 +189,8 @@ async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) ->
         await private.wait_for("The rules")
         await take(browser, "chat-private", private, ana)
         await photograph_group_daily(browser, bot, group, telegram.private(mira), mira)
+        await photograph_round(browser, bot, telegram, "en")
+        await photograph_round(browser, bot, telegram, "ar")
         await photograph_language(browser, bot, telegram, "ar")
         await photograph_language(browser, bot, telegram, "ru")
         for language in _SETTINGS_ZONES:
@@ -175,26 +199,65 @@ async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) ->
         await running
 
 
+async def photograph_round(
+    browser: Browser, bot: Settings, telegram: FakeTelegram, language: str
+) -> None:
+    """Take screenshots of a whole round on a small phone, and put them side by side."""
+    renderer = Renderer(language)
+    players = [telegram.user(name, language_code=language) for name in _PLAYERS[language]]
+    viewer = players[0]
+    group = telegram.supergroup("Codemojex", *players)
+    await group.set_status(telegram.bot, "member")
+    welcome = await group.wait_for(renderer.text("welcome"))
+    group.delete(welcome)
+    await group.send(viewer, "/newgame normal fruits")
+    board = await group.wait_for(renderer.text("board_empty"))
+    round_ = await read_round(bot, group)
+    one, two, three, four, five = round_.theme.emoji_of(round_.secret)
+    shoot = partial(take, browser, None, group, viewer, width=360, is_small=True)
+    pictures = [await shoot()]
+    guesses = [*make_guesses(round_), (one, two, four, three, five)]
+    for number, (player, guess) in enumerate(zip(cycle(players), guesses), start=1):
+        await guess_by_taps(group, player, guess, renderer)
+        if number in {2, 6, 7}:
+            pictures.append(await shoot())
+    press = await group.press(viewer, board, renderer.text("button_rules"))
+    pictures.insert(3, await shoot(toast=await press.answer))
+    await group.send(viewer, f"{one}{two}{three}{four}{five}")
+    await group.wait_for(renderer.text("secret_was", code=""))
+    pictures.append(await shoot())
+    await join_pictures(browser, f"chat-round-{language}", pictures)
+
+
+async def join_pictures(browser: Browser, name: str, pictures: Sequence[bytes]) -> None:
+    page = await browser.new_page(viewport={"width": 1_128, "height": 640})
+    images = [
+        f'<img width=360 src="data:image/png;base64,{b64encode(picture).decode()}">'
+        for picture in pictures
+    ]
+    style = "display: flex; flex-wrap: wrap; gap: 12px; margin: 12px; background: #555"
+    await page.set_content(f'<!doctype html><body style="{style}">{"".join(images)}')
+    await page.screenshot(path=SCREENS / f"{name}.png", full_page=True)
+    await page.close()
+
+
 async def photograph_language(
     browser: Browser, bot: Settings, telegram: FakeTelegram, language: str
 ) -> None:
     """Take screenshots of a round in the given language."""
     renderer = Renderer(language)
     lina = telegram.user("Lina", language_code=language)
-    group = telegram.supergroup("Codemojex", lina, telegram.user("Omar"))
+    omar = telegram.user("Omar")
+    group = telegram.supergroup("Codemojex", lina, omar)
     await group.set_status(telegram.bot, "member")
     await group.send(lina, "/newgame normal fruits")
-    board = await group.wait_for(renderer.text("board_empty"))
+    await group.wait_for(renderer.text("board_empty"))
     await take(browser, f"chat-{language}-opening", group, lina)
     round_ = await read_round(bot, group)
     secret = round_.theme.emoji_of(round_.secret)
-    toast = ""
-    for guess in (reversed(secret), (*secret[1:], secret[0])):
-        for label in (*guess, renderer.text("button_guess")):
-            press = await group.press(lina, board, label)
-            toast = await press.answer
-    await group.wait_for(renderer.text("guesses", 2))
-    await take(browser, f"chat-{language}-board", group, lina, toast=toast, last=1)
+    for player, guess in zip(cycle((lina, omar)), make_guesses(round_)):
+        await guess_by_taps(group, player, guess, renderer)
+    await take(browser, f"chat-{language}-board", group, lina, last=1, width=360)
     await group.send(lina, "".join(secret))
     await group.wait_for(renderer.text("secret_was", code=""))
     await group.send(lina, "/help")
@@ -231,7 +294,7 @@ async def photograph_settings(
     board = await forum.wait_for(text("board_empty"))
     round_ = await read_round(bot, forum)
     await forum.send(omar, "".join(round_.theme.emoji_of(round_.secret[::-1])))
-    await forum.wait_for(text("guesses", 1))
+    await forum.wait_for(text("board_last", guess=""))
     menu = await open_menu(forum, lina)
     name = f"settings-{language}"
     time_zone = _SETTINGS_ZONES[language]

@@ -1,0 +1,41 @@
+"""Boards in all stages of a round."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from itertools import product
+
+from engine.game.messages import MarkedGuess, ScoredGuess
+from engine.game.rules import Mark, Size
+from engine.game.themes import THEMES
+from engine.ids import PlayerId, RoundId
+from engine.service.play.views import BOARD_ROWS, Board
+
+
+def build_boards(size: Size) -> Iterator[Board]:
+    """Yield an empty board, then fuller ones. The marked guess is always the worst."""
+    emoji = THEMES["fruits"].emoji[: size.emoji]
+    empty = Board(
+        round=RoundId("RND00000000000"),
+        number=12,
+        size=size,
+        theme=THEMES["fruits"],
+        keyboard=emoji,
+        state="open",
+        deadline_ms=1,
+        remaining_ms=600_000,
+        best=(),
+        newest=None,
+        guesses=0,
+    )
+    yield empty
+    guesses = []
+    for number in range(BOARD_ROWS + 1):
+        row = (emoji * 2)[number : number + size.places]
+        guesses.append(ScoredGuess(row, 300 - 20 * number, "Wilhelmine A", PlayerId("PLR1")))
+    for count, absent in product(range(2, len(guesses) + 1), range(size.emoji - size.places + 1)):
+        best = tuple(guesses[:count])
+        board = replace(empty, best=best, newest=best[-1], ruled_out=emoji[:absent])
+        yield board
+        yield replace(board, marked=MarkedGuess(best[-1].emoji, (Mark.ELSEWHERE,) * size.places))

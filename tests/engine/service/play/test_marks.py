@@ -1,0 +1,104 @@
+"""How scoring stores marks and ruled-out emoji, and where they are shown."""
+
+from __future__ import annotations
+
+import pytest
+
+from engine.game.messages import BoardUpdate, GuessResult
+from engine.game.model import Account
+from engine.game.rules import Mark
+from engine.service.play import miniapp_views
+from engine.service.play.miniapp_views import read_room_view
+from tests.support.room import ANA, BEN, Room, score_all
+
+pytestmark = pytest.mark.parametrize("migrated_database_url", ["postgres", "sqlite"], indirect=True)
+
+TWO_IN_PLACE = (Mark.IN_PLACE, Mark.IN_PLACE, Mark.ABSENT, Mark.ABSENT)
+
+
+async def spell(room: Room, letters: str) -> tuple[str, ...]:
+    """Turn letters into emoji. The code is ``abcd``, and ``efgh`` are absent."""
+    round_ = await room.round()
+    absent = [code for code in round_.keyboard if code not in round_.secret]
+    emoji = dict(zip("abcdefgh", round_.theme.emoji_of([*round_.secret, *absent]), strict=True))
+    return tuple(emoji[letter] for letter in letters)
+
+
+async def send(room: Room, guesses: str, player: Account = ANA) -> None:
+    for letters in guesses.split():
+        await room.post("".join(await spell(room, letters)), player)
+
+
+async def play(room: Room, guesses: str) -> None:
+    """Score guesses in one batch."""
+    await send(room, guesses)
+    await score_all(room.services)
+
+
+async def test_misses_count_across_batches_without_repeats_and_probes(room: Room) -> None:
+    await room.post("/newgame")
+    await play(room, "abef aefg aefg abef")
+    await play(room, "aefg aaee aegh")
+    assert (await room.board()).marked is None
+    await play(room, "aehg")
+    board = await room.board()
+    assert board.marked is not None
+    assert (board.marked.emoji, board.marked.marks) == (await spell(room, "abef"), TWO_IN_PLACE)
+    assert board.ruled_out == await spell(room, "ef")
+
+
+async def test_misses_count_in_the_order_of_scoring_within_a_batch(room: Room) -> None:
+    """Players take turns, so Ben's guess is scored second although he sent it last."""
+    await room.post("/newgame")
+    await send(room, "aefg abeg abeh abfe")
+    await send(room, "abef", BEN)
+    await score_all(room.services)
+    board = await room.board()
+    assert board.marked is not None
+    assert board.marked.emoji == board.best[0].emoji == await spell(room, "abef")
+    announced = [answer for answer in await room.messages(GuessResult) if answer.marked]
+    assert [answer.guess.emoji for answer in announced] == [await spell(room, "abfe")]
+
+
+async def test_marked_guess_stays_visible_below_many_better_ones(
+    room: Room, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await room.post("/newgame")
+    await play(room, "efga efha egfa egha efag eafg aefg aefb aebf abef abec")
+    marked = await spell(room, "efga")
+    assert (await room.board()).best[-1].emoji == marked
+    round_ = await room.round()
+    monkeypatch.setattr(miniapp_views, "MAX_BEST_GUESSES", 2)
+    for limit in (500, 2):
+        monkeypatch.setattr(miniapp_views, "MAX_LISTED_GUESSES", limit)
+        view = (await read_room_view(room.services, round_.room)).round
+        assert view is not None
+        (listed,) = view.marked
+        assert round_.theme.emoji_of(listed.codes) == marked
+        assert listed.marks == (Mark.ABSENT, Mark.ABSENT, Mark.ABSENT, Mark.ELSEWHERE)
+        assert view.ruled_out == listed.codes[:3]
+        assert not any(guess.marks for guess in view.guesses)
+
+
+@pytest.mark.parametrize("guess", ["aehg", "gghh"], ids=["marks", "zero"])
+async def test_typed_guess_that_brings_a_clue_edits_the_board(room: Room, guess: str) -> None:
+    await room.post("/newgame")
+    await play(room, "abef")
+    edits = len(await room.messages(BoardUpdate))
+    await play(room, "aefg aegh")
+    assert len(await room.messages(BoardUpdate)) == edits
+    await play(room, guess)
+    assert len(await room.messages(BoardUpdate)) == edits + 1
+
+
+async def test_marks_cost_no_statement(room: Room, statements: list[str]) -> None:
+    await room.post("/newgame")
+    await play(room, "abef aefg")
+    costs = []
+    for guess in ("aegh", "aehg"):
+        await send(room, guess)
+        statements.clear()
+        await score_all(room.services)
+        costs.append(len(statements))
+    assert (await room.round()).clues.marked
+    assert costs[0] == costs[1]
