@@ -2,21 +2,19 @@
 
 import asyncio
 import random
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Final
 
 from bot.terminal.session import ChatSession
-from engine.game.clues import Clues, Codes
+from engine.game.clues import Clues, Codes, mark_last
 from engine.game.model import Round
-from engine.game.rules import Mark, mark_places
+from engine.game.rules import Mark
 
 _HEAD_START: Final = 12
 """For this many of its turns, a friend leaves the winning guess to the person at the terminal."""
 _MAX_IDEAS: Final = 500
 _rng: Final = random.Random()  # noqa: S311 - for guesses of simulated players
-
-MarksByGuess = Mapping[Codes, tuple[Mark, ...]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +41,7 @@ class SimulatedPlayer:
         avoided = {guess.codes for guess in seen}
         if not self._may_win(round_):
             avoided.add(round_.secret)
-        marks = {guess: mark_places(round_.secret, guess) for guess in round_.clues.marked}
+        marks = mark_last(round_.clues, round_.secret)
         player = CasualPlayer(round_.keyboard, round_.size.places, round_.clues, marks, _rng)
         guess = player.choose_guess(avoided)
         if guess is not None:
@@ -57,12 +55,12 @@ class SimulatedPlayer:
 
 @dataclass(frozen=True, slots=True)
 class CasualPlayer:
-    """Chooses a guess from what the board has shown."""
+    """Chooses a guess from what the board shows. ``marks`` belong to the last marked guess."""
 
     keyboard: Codes
     places: int
     clues: Clues
-    marks: MarksByGuess
+    marks: tuple[Mark, ...]
     rng: random.Random
 
     def choose_guess(self, avoided: Collection[Codes]) -> Codes | None:
@@ -71,7 +69,7 @@ class CasualPlayer:
         Return None if no new guess comes to mind.
         """
         strategies = [self._follow_marks]
-        if self.clues.best and self.clues.best not in self.marks:
+        if self.clues.best and self.clues.best not in self.clues.marked:
             strategies.insert(0, self._vary_best)
         for think in strategies:
             for _ in range(_MAX_IDEAS):
@@ -94,12 +92,11 @@ class CasualPlayer:
         """Keep the greens, and shuffle the yellows among emoji that may still be in the code."""
         greens = {}
         present = set()
-        for guess, marks in self.marks.items():
-            for place, code in enumerate(guess):
-                if marks[place] is Mark.IN_PLACE:
-                    greens[place] = code
-                if marks[place] is not Mark.ABSENT:
-                    present.add(code)
+        for place, code in enumerate(self.clues.last_marked):
+            if self.marks[place] is Mark.IN_PLACE:
+                greens[place] = code
+            if self.marks[place] is not Mark.ABSENT:
+                present.add(code)
         yellows = sorted(present - set(greens.values()))
         unknown = sorted(set(self.keyboard) - present - self.clues.ruled_out)
         loose = yellows + self.rng.sample(unknown, self.places - len(present))
@@ -110,4 +107,4 @@ class CasualPlayer:
         """Whether the board would look the same if ``guess`` were the code, scores aside."""
         if not self.clues.ruled_out.isdisjoint(guess):
             return False
-        return all(mark_places(guess, each) == marks for each, marks in self.marks.items())
+        return mark_last(self.clues, guess) == self.marks

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from engine.game.rules import FULL_PLACE, STEP, count_points, is_probe
+from engine.game.rules import FULL_PLACE, STEP, Mark, count_points, is_probe, mark_places
 
 MISSES_FOR_MARKS: Final = 3
 """The best guess gets marks when this many guesses in a row fail to beat it."""
@@ -25,6 +25,11 @@ class Clues:
     marked: tuple[Codes, ...] = ()
     ruled_out: frozenset[str] = frozenset()
 
+    @property
+    def last_marked(self) -> Codes:
+        """The marked guess that the board shows. It is empty before the first marks."""
+        return self.marked[-1] if self.marked else ()
+
 
 def add_guess(clues: Clues, secret: Codes, guess: Codes) -> Clues:
     """Return the clues after a guess that nobody has tried before. Call it in scoring order."""
@@ -42,6 +47,11 @@ def add_guess(clues: Clues, secret: Codes, guess: Codes) -> Clues:
         return clues
     clues = replace(clues, marked=(*clues.marked, clues.best))
     return _rule_out(clues, set(clues.best) - set(secret))
+
+
+def mark_last(clues: Clues, secret: Codes) -> tuple[Mark, ...]:
+    """Return the marks of the last marked guess, or none."""
+    return mark_places(secret, clues.last_marked) if clues.marked else ()
 
 
 def find_absent_at_zero(guess: Sequence[str]) -> set[str]:

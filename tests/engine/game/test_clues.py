@@ -10,8 +10,8 @@ from statistics import median
 import pytest
 
 from bot.terminal.friends import CasualPlayer
-from engine.game.clues import Clues, Codes, add_guess
-from engine.game.rules import SIZES, Draw, Size, draw, mark_places
+from engine.game.clues import Clues, Codes, add_guess, mark_last
+from engine.game.rules import SIZES, Draw, Size, draw
 from engine.game.themes import THEMES
 
 MAX_MEDIANS = {"easy": 16, "normal": 23, "classic": 30}
@@ -83,7 +83,7 @@ def guess_casually(drawn: Draw, rng: random.Random) -> Iterator[Codes]:
     clues = Clues()
     tried: set[Codes] = set()
     while drawn.secret not in tried:
-        marks = {guess: mark_places(drawn.secret, guess) for guess in clues.marked}
+        marks = mark_last(clues, drawn.secret)
         player = CasualPlayer(drawn.keyboard, len(drawn.secret), clues, marks, rng)
         guess = player.choose_guess(tried)
         assert guess is not None
