@@ -1,18 +1,18 @@
 // Shows the state. Buttons are built here, and page.js listens to them.
 
-import { isProbe, listed, markPlaces, oldestFirst, shareOf } from "./codes.js";
+import { bestMarks, isProbe, listed, markPlaces, oldestFirst, shareOf } from "./codes.js";
 import { dailyHeading, drawDailyEnding } from "./daily.js";
 import { $, changeText, create } from "./elements.js";
-import { drawEnding, narrowingElement } from "./ending.js";
+import { drawEnding, roundHeading } from "./ending.js";
 import { describeRow, legendElements, rulesElements } from "./marks.js";
 import { chooseColours, nameOf, paint } from "./players.js";
 import { speak } from "./speech.js";
-import { drawStage, findRacers, layOutStage, warm } from "./stage.js";
-import { isClearable, isFull, marks, scoredDraft, state } from "./state.js";
-import { clockText, pointsText, sizeText, text } from "./texts.js";
+import { clearStage, drawStage } from "./stage.js";
+import { isClearable, isFull, scoredDraft, state } from "./state.js";
+import { clockText, pointsText, text } from "./texts.js";
 
 const NOTICE_MS = 5_000;
-const COUNTING_STEP_MS = 90;
+const SHORT_SEAL = 6; // hex digits
 const SHORT_NAME = 8; // letters
 
 export const LETTERS = "abcdefghijklmnop"; // of the buttons, for players with a keyboard
@@ -29,7 +29,7 @@ export function notify(sentence) {
 
 /** Build what stays the same for a whole round. */
 export function layOut() {
-  const { worth, keyboard, isDaily } = state.round;
+  const { worth, keyboard, isDaily, commitment } = state.round;
   const { style } = document.documentElement;
   style.setProperty("--places", worth.length);
   style.setProperty("--columns", Math.min(8, keyboard.length / 2));
@@ -37,9 +37,11 @@ export function layOut() {
   $("board").replaceChildren();
   $("board").ariaLabel = text(isDaily ? "daily_board" : "board");
   if (isDaily) layOutDaily();
-  $("hint").replaceChildren(...hintElements());
-  layOutStage(worth.length);
-  $("worth").replaceChildren(...worth.map(worthElement));
+  clearStage();
+  $("legend").replaceChildren(...legendElements());
+  $("rules").replaceChildren(...rulesElements(state.round));
+  $("short-seal").textContent = `🔒 ${commitment.slice(0, SHORT_SEAL)}`;
+  $("seal").lastChild.textContent = commitment;
   $("slots").replaceChildren(...worth.map(() => create("button", "")), create("output", ""));
   $("keyboard").replaceChildren(...keyboard.map(buttonElement));
 }
@@ -53,24 +55,6 @@ function layOutDaily() {
     row.ariaHidden = true;
     $("board").append(row);
   }
-  $("legend").replaceChildren(...legendElements());
-  $("daily-rules").replaceChildren(...rulesElements(round));
-}
-
-function hintElements() {
-  const { worth, keyboard } = state.round;
-  const values = {
-    places: worth.length,
-    emoji_count: keyboard.length,
-    full: pointsText(worth[0], worth),
-    step: pointsText(worth[0] - worth[1], worth),
-  };
-  return [create("b", "", text("hidden", values)), text("rules", values)];
-}
-
-function worthElement(points, distance, worth) {
-  const label = distance === 0 ? text("in_place") : `±${distance}`;
-  return create("span", "", `${label} `, create("b", "", pointsText(points, worth)));
 }
 
 function buttonElement([, emoji], button) {
@@ -85,7 +69,7 @@ export function draw() {
   document.body.classList.toggle("daily", !!round?.isDaily);
   if (round) chooseColours(round.rows);
   drawTitle();
-  drawProgress();
+  changeText($("headline"), headlineText(round));
   if (isDailyOver()) drawDailyEnding();
   else if (!round || round.state === "over") drawEnding();
   if (!round) return;
@@ -94,7 +78,9 @@ export function draw() {
   else drawBoard();
   lockBoard(round.state === "over");
   drawDraft();
-  $("shares").replaceChildren(narrowingElement(round));
+  const hasMarks = round.isDaily || round.markedRows.length > 0;
+  $("legend").hidden = !hasMarks;
+  $("marks-promise").hidden = hasMarks;
 }
 
 const isDailyOver = () => !!state.round?.isDaily && state.round.state === "over";
@@ -111,47 +97,23 @@ function drawTitle() {
   document.title = $("title").textContent;
 }
 
-const counter = { round: null, shown: 0, timer: undefined };
-
-/** Show the room's progress in the headline. */
-function drawProgress() {
-  const { round } = state;
-  clearTimeout(counter.timer);
-  if (round?.state === "open" && round.candidates) return countDownTo(round.candidates.countWithout(round.hints));
-  $("progress").textContent = progressText(round);
-}
-
-function progressText(round) {
+/** The headline states the task until the round is over, and then its result. */
+function headlineText(round) {
   if (!round) return text("no_round");
-  if (isDailyOver()) return dailyHeading(round);
+  if (round.state === "over") return round.isDaily ? dailyHeading(round) : roundHeading(round);
   if (round.state !== "open") return text(round.state);
-  if (!round.rows.length) return sizeText(round.size);
-  const [leader] = findRacers(round.rows);
-  return text("best", { percent: Math.round(100 * shareOf(leader.points, round.worth)) });
-}
-
-/** Show how many codes are left. After a guess the number falls in a few steps: each costs a phone 2 ms. */
-function countDownTo(left) {
-  const isFalling = counter.round === state.round && counter.shown > left;
-  const isStill = matchMedia("(prefers-reduced-motion: reduce)").matches;
-  const gap = Math.floor((counter.shown - left) / 8);
-  const isGapSeen = gap > left / 50;
-  counter.round = state.round;
-  counter.shown = isFalling && isGapSeen && !isStill ? left + gap : left;
-  changeText($("progress"), text("codes_left", { count: counter.shown }));
-  if (counter.shown > left) counter.timer = setTimeout(countDownTo, COUNTING_STEP_MS, left);
+  return text("hidden", { places: round.worth.length, emoji_count: round.keyboard.length });
 }
 
 /** Draw what changes with each tap. */
 export function drawDraft() {
-  const known = marks();
-  state.draft.forEach(drawSlot);
+  const known = bestMarks(state.round);
+  state.draft.forEach((button, place) => drawSlot(place, button, known[button]));
   [...$("keyboard").children].forEach((element, button) => drawButton(element, button, known[button]));
   drawScore();
   $("guess").textContent = guessLabel();
   // Use aria-disabled, so that screen reader users can still tab to the button.
   $("guess").ariaDisabled = !canGuess();
-  $("mark").ariaPressed = state.isMarking;
   $("erase").textContent = isClearable() ? "🗑️" : "⌫";
   $("erase").ariaLabel = text(isClearable() ? "clear" : "erase");
 }
@@ -183,12 +145,13 @@ function shortNameOf({ name }) {
   return letters.length > SHORT_NAME ? `${letters.slice(0, SHORT_NAME - 1).join("")}…` : firstName;
 }
 
-function drawSlot(button, place) {
+function drawSlot(place, button, mark) {
   const slot = $("slots").children[place];
   const emoji = button === null ? "" : emojiOf(button);
   const isChosen = place === state.place;
   slot.textContent = emoji;
   slot.classList.toggle("empty", !emoji);
+  slot.classList.toggle("absent", mark === "absent");
   slot.classList.toggle("chosen", isChosen);
   slot.ariaLabel = text("place", { place: place + 1, emoji: emoji || text("empty") });
   slot.ariaPressed = isChosen;
@@ -229,27 +192,41 @@ function scoreNote(scored, gain) {
 }
 
 function drawBoard() {
-  const { rows } = state.round;
+  const { round } = state;
   const board = $("board");
-  const known = marks();
-  const ownCount = rows.filter(row => row.isMine).length;
-  $("hint").hidden = rows.length > 0;
-  $("tip").hidden = ownCount < 1 || ownCount > 2; // it says what to do with a first score
-  const shown = listed(rows);
+  const latestMarked = round.markedRows.at(-1);
+  const shown = listed(round.rows);
   shown.forEach((row, index) => {
-    row.element ??= rowElement(row);
+    row.element ??= roundRowElement(row);
     // A row moves only if it must, so that it keeps the focus.
     if (board.children[index] !== row.element) board.insertBefore(row.element, board.children[index] ?? null);
-    const emoji = row.element.querySelectorAll("i");
-    rowMarks(row, known).forEach((mark, place) => (emoji[place].className = mark));
+    row.element.classList.toggle("pinned", row === latestMarked && !round.secret);
+    drawRowMarks(row);
   });
   while (board.children.length > shown.length) board.lastChild.remove();
+  changeText($("tip"), tipText(round));
 }
 
-/** How the emoji of a guess are marked: after the round by the code, before by what is known. */
-function rowMarks({ guess }, known) {
-  const { secret } = state.round;
-  return secret ? markPlaces(guess, secret) : guess.map(button => known[button]);
+/** Tell a new player what to do next. */
+function tipText({ rows }) {
+  if (!rows.length) return text("tip_start");
+  const ownCount = rows.filter(row => row.isMine).length;
+  if (ownCount === 0) return text("tip_copy");
+  return ownCount <= 2 ? text("tip_first") : "";
+}
+
+/** Show a guess's marks, or else which of its emoji are ruled out. The revealed code marks every guess. */
+function drawRowMarks(row) {
+  const { round } = state;
+  const button = row.element.firstChild;
+  const marks = round.secret ? markPlaces(row.guess, round.secret) : row.marks;
+  row.guess.forEach((emoji, place) => {
+    const knownMark = round.ruledOut.includes(emoji) ? "absent" : "";
+    button.children[place].className = marks?.[place] ?? knownMark;
+  });
+  if (!marks) return;
+  button.classList.add("marked");
+  button.ariaLabel = `${nameOf(row)}. ${describeRow(round, { ...row, marks })}`;
 }
 
 /** List a daily's guesses in order, above the draft. Each takes the place of an empty row. */
@@ -257,7 +234,7 @@ function drawDailyBoard() {
   const { round } = state;
   const board = $("board");
   oldestFirst(round.rows).forEach((row, index) => {
-    row.element ??= markedRowElement(row);
+    row.element ??= dailyRowElement(row);
     if (board.children[index] !== row.element) board.insertBefore(row.element, board.children[index]);
   });
   const blanks = [...board.querySelectorAll(".blank")];
@@ -268,10 +245,10 @@ function drawDailyBoard() {
   document.body.style.setProperty("--rows", rowCount || 1);
 }
 
-function markedRowElement(row) {
+function dailyRowElement(row) {
   const emoji = row.guess.map((button, place) => create("i", row.marks[place], emojiOf(button)));
   const score = create("b", "", pointsText(row.points, state.round.worth));
-  const element = create("button", "marked grid", ...emoji, score);
+  const element = create("button", "row marked grid", ...emoji, score);
   element.ariaLabel = describeRow(state.round, row);
   return create("li", "", element);
 }
@@ -284,18 +261,15 @@ function lockBoard(isOver) {
   else scroller.removeAttribute("tabindex");
 }
 
-function rowElement(row) {
+function roundRowElement(row) {
   const { worth } = state.round;
   const name = create("bdi", "", nameOf(row));
-  const score = create("b", "", pointsText(row.points, worth));
-  const emoji = row.guess.map(button => create("i", "", emojiOf(button)));
-  const element = create("button", "row grid", ...emoji, create("span", "", name, score));
   paint(name, row.player);
-  const share = shareOf(row.points, worth);
-  element.style.setProperty("--share", `${100 * share}%`);
-  warm(element, share);
+  const score = create("span", "score", name, create("b", "", pointsText(row.points, worth)));
+  score.style.setProperty("--share", `${100 * shareOf(row.points, worth)}%`);
+  const emoji = row.guess.map(button => create("i", "", emojiOf(button)));
+  const element = create("button", "row grid", ...emoji, score);
   element.classList.toggle("mine", row.isMine);
-  element.classList.toggle("cracked", row.isRight);
   element.classList.toggle("probe", isProbe(row.guess));
   return create("li", "", element);
 }
@@ -307,6 +281,6 @@ export function drawClock(leftMs) {
   changeText($("clock"), time);
   $("clock").classList.toggle("hot", !!time && round.state === "open" && leftMs <= 30_000);
   if (!isDailyOver()) return;
-  changeText($("progress"), progressText(round));
+  changeText($("headline"), headlineText(round));
   drawDailyEnding();
 }

@@ -1,16 +1,17 @@
-// Explains the daily's marks: in a legend, in the rules, and for screen readers.
+// Explains the marks: in a legend, in the rules, and for screen readers.
 
 import { create } from "./elements.js";
 import { pointsText, text } from "./texts.js";
 
 const MARKS = ["in_place", "elsewhere", "absent"];
-const TIPS = ["daily_tip_score", "daily_tip_copy", "daily_tip_midnight"];
+const DAILY_TIPS = ["daily_tip_score", "tip_copy", "daily_tip_midnight"];
+const ROUND_TIPS = ["tip_copy", "tip_probe"];
 
 export function legendElements() {
   return MARKS.map(mark => create("span", "", create("i", mark), text(`legend_${mark}`)));
 }
 
-export function rulesElements({ worth, keyboard, max_guesses: guesses }) {
+export function rulesElements({ worth, keyboard, isDaily, max_guesses: guesses }) {
   const values = {
     places: worth.length,
     emoji_count: keyboard.length,
@@ -19,8 +20,9 @@ export function rulesElements({ worth, keyboard, max_guesses: guesses }) {
     step: pointsText(worth[0] - worth[1], worth),
   };
   const examples = MARKS.map(mark => create("p", "example", create("i", mark), text(`rule_${mark}`)));
-  const tips = TIPS.map(name => create("p", "", text(name, values)));
-  return [create("p", "", text("daily_rules", values)), ...examples, ...tips];
+  const paragraph = name => create("p", "", text(name, values));
+  if (isDaily) return [paragraph("daily_rules"), ...examples, ...DAILY_TIPS.map(paragraph)];
+  return [paragraph("rules"), paragraph("marks_rule"), ...examples, ...ROUND_TIPS.map(paragraph)];
 }
 
 /** Say each emoji of a guess with its mark, and then the score. */

@@ -6,12 +6,9 @@ import { shareResult } from "./ending.js";
 import { drawOtherRoomLink, otherRoomAddress } from "./local.js";
 import { Round, openRound, sendGuess } from "./room.js";
 import { announceChanges } from "./speech.js";
-import { enterRound, isClearable, isFull, saveNotes, scoredDraft, state } from "./state.js";
+import { enterRound, isClearable, isFull, saveDraft, scoredDraft, state } from "./state.js";
 import { closeByBackButton, vibrateForScore, vibrateForTap } from "./telegram.js";
 import { text } from "./texts.js";
-
-const HOLD_MS = 450; // a button that is held this long is marked
-const NEXT_MARK = { "": "out", out: "in", in: "" };
 
 // --- The draft
 
@@ -25,7 +22,6 @@ function fill(places) {
 
 function pressButton(button) {
   vibrateForTap();
-  if (state.isMarking) return markButton(button);
   if (state.place !== null) return fill({ [state.place]: button });
   // The draft is full. Tapping one of its emoji selects that place; other emoji need a selection.
   if (state.draft.includes(button)) return pressPlace(state.draft.indexOf(button));
@@ -59,18 +55,6 @@ function erase() {
   if (place >= 0) fill({ [place]: null });
 }
 
-function markButton(button) {
-  state.ownMarks[button] = NEXT_MARK[state.ownMarks[button] ?? ""];
-  draw();
-}
-
-function switchMarking() {
-  if (state.round.isDaily) return; // the buttons show the marks of its guesses instead
-  state.isMarking = !state.isMarking;
-  if (state.isMarking) notify(text("how_to_mark"));
-  drawDraft();
-}
-
 // --- Requests
 
 const explainWait = () => notify(text("too_fast"));
@@ -96,7 +80,7 @@ function stopWaiting() {
   state.isWaiting = false;
   if (!isScored || !state.round.isDaily) return;
   clearDraft();
-  saveNotes();
+  saveDraft();
 }
 
 function explainUncounted(round, row) {
@@ -133,15 +117,6 @@ export function receive({ title, is_private: isPrivate, now_ms: nowMs, round: ne
   show(isReading ? state.round : state.latest);
   drawOtherRoomLink();
   announceChanges();
-  announceHints();
-}
-
-/** Announce the emoji that hints have ruled out. */
-function announceHints() {
-  const { round } = state;
-  if (round?.state !== "open" || round.hints.length === state.toldHints) return;
-  state.toldHints = round.hints.length;
-  notify(text("hints", { emoji: round.hints.map(button => round.keyboard[button][1]).join(" ") }));
 }
 
 function show(round) {
@@ -155,7 +130,7 @@ function show(round) {
 
 export function showProblem(problem) {
   if (!problem) return notify(text("reconnecting"));
-  saveNotes();
+  saveDraft();
   state.isRefused = true;
   state.latest = null;
   show(null); // the last guesses are for members only
@@ -185,26 +160,9 @@ function buttonIndexOf({ currentTarget, target }) {
   return [...currentTarget.children].indexOf(target.closest("button"));
 }
 
-let holding; // the timer of the button under a finger
-let isHeld = false;
-
-function touchButton(event) {
-  const button = buttonIndexOf(event);
-  isHeld = false;
-  if (button < 0 || state.round.isDaily) return;
-  holding = setTimeout(() => {
-    isHeld = true;
-    markButton(button);
-  }, HOLD_MS);
-}
-
-$("keyboard").onpointerdown = touchButton;
-$("keyboard").onpointerup = $("keyboard").onpointerout = () => clearTimeout(holding);
-$("keyboard").oncontextmenu = event => event.preventDefault();
 $("keyboard").onclick = event => {
   const button = buttonIndexOf(event);
-  if (button >= 0 && !isHeld) pressButton(button);
-  isHeld = false;
+  if (button >= 0) pressButton(button);
 };
 $("slots").onclick = event => {
   const place = buttonIndexOf(event);
@@ -221,7 +179,6 @@ $("panel").onclick = event => {
 };
 $("guess").onclick = guess;
 $("erase").onclick = erase;
-$("mark").onclick = switchMarking;
 
 // Enter presses a button that was reached by Tab. After a click or a letter it guesses, though the
 // button that was clicked still has the focus.
@@ -238,7 +195,6 @@ function pressCharacter(character) {
   const place = character - 1;
   if (button >= 0 && button < state.round.keyboard.length) pressButton(button);
   else if (place >= 0 && place < state.draft.length) pressPlace(place);
-  else if (character === "x") switchMarking();
   else return;
   isTabbing = false;
 }
@@ -257,7 +213,7 @@ addEventListener("keydown", event => {
 });
 
 // Telegram closes the Mini App without warning, so save after every tap.
-addEventListener("click", saveNotes);
-addEventListener("keyup", saveNotes);
+addEventListener("click", saveDraft);
+addEventListener("keyup", saveDraft);
 closeByBackButton($("tips"));
 setInterval(tick, 250);

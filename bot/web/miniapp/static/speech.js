@@ -1,6 +1,6 @@
 // Announcements for screen readers.
 
-import { isProbe } from "./codes.js";
+import { findStandings } from "./codes.js";
 import { dailyHeading } from "./daily.js";
 import { $ } from "./elements.js";
 import { roundHeading } from "./ending.js";
@@ -8,33 +8,39 @@ import { describeRow } from "./marks.js";
 import { state } from "./state.js";
 import { pointsText, text } from "./texts.js";
 
-let spokenRound = null; // the round that the fields below are about
-let spokenState = null;
-let spokenRow = null; // the best guess, or a daily's newest, at the last announcement
+let previous = null; // the facts at the last update
 
-/** Announce another player's new best guess, the marks of a daily's guess, or the end. */
+/** Announce the end, or else a new leader, new marks and emoji that were just ruled out. */
 export function announceChanges() {
   const { round } = state;
   if (!round) return;
-  const row = round.isDaily ? round.rows.at(-1) : findBest(round.rows);
-  const isKnown = round === spokenRound;
-  const hasEnded = isKnown && round.state === "over" && spokenState !== "over";
-  const hasNewRow = isKnown && round.state === "open" && row !== spokenRow;
-  if (hasEnded) speak(endSentence(round));
-  else if (hasNewRow && round.isDaily) speak(describeRow(round, row));
-  else if (hasNewRow && !row.isMine) speak(newBestSentence(round, row));
-  spokenRound = round;
-  spokenState = round.state;
-  spokenRow = row;
+  const before = previous;
+  const now = collectFacts(round);
+  previous = now;
+  if (before?.round !== round || before.isOver) return;
+  const sentences = now.isOver ? [endSentence(round)] : describeChanges(before, now);
+  if (sentences.length) speak(sentences.join(" "));
+}
+
+function collectFacts(round) {
+  const [best] = findStandings(round.rows);
+  return { round, best, marked: round.markedRows.at(-1), ruledOut: round.ruledOut, isOver: round.state === "over" };
+}
+
+function describeChanges(before, { round, best, marked, ruledOut }) {
+  const hasNewMarks = marked !== before.marked;
+  if (round.isDaily) return hasNewMarks ? [describeRow(round, marked)] : [];
+  const sentences = [];
+  if (best?.seq !== before.best?.seq && !best.isMine) sentences.push(newBestSentence(round, best));
+  if (hasNewMarks) sentences.push(text("new_marks", { marks: describeRow(round, marked) }));
+  const newlyRuledOut = ruledOut.filter(button => !before.ruledOut.includes(button));
+  const emoji = newlyRuledOut.map(button => round.keyboard[button][1]).join(" ");
+  if (emoji) sentences.push(text("ruled_out", { emoji }));
+  return sentences;
 }
 
 /** Announce through a permanent live region. Screen readers often ignore newly shown elements. */
 export const speak = sentence => ($("spoken").textContent = sentence);
-
-function findBest(rows) {
-  const guesses = rows.filter(row => !isProbe(row.guess));
-  return guesses.reduce((best, row) => (best && best.points >= row.points ? best : row), undefined);
-}
 
 function newBestSentence({ worth }, { name, points }) {
   return text("new_best", { name, score: pointsText(points, worth) });

@@ -1,7 +1,6 @@
 // Client state: page.js changes it, and drawing.js renders it.
 
-import { bestMarks, certainMarks } from "./codes.js";
-import { keepNotes, readNotes } from "./notes.js";
+import { loadDraft, storeDraft } from "./drafts.js";
 
 export const state = {
   title: "", // the chat's
@@ -12,33 +11,26 @@ export const state = {
   place: null, // the place that the next button fills, or null
   base: null, // the scored guess that the draft was made from
   sent: null, // the last guess sent from here: its buttons, joined by commas, and its base
-  ownMarks: [], // by button: "in", "out" or ""
-  toldHints: 0, // how many of the round's hints the player was told
   isRefused: false, // whether the server lets this player see the room no more
-  isMarking: false, // whether a tap marks a button
   isWaiting: false, // whether a guess waits for its score
   isLeaving: false, // whether the player wants to see the next round
 };
 
-/** Put a round on screen, with what the player noted in it before a reload. */
+/** Put a round on screen, with the draft from before a reload. */
 export function enterRound(round) {
-  const notes = readNotes(round?.id);
+  const saved = loadDraft(round?.id);
   state.round = round;
-  state.draft = notes?.draft ?? Array(round?.worth.length ?? 0).fill(null);
-  state.place = notes ? notes.place : 0;
+  state.draft = saved?.draft ?? Array(round?.worth.length ?? 0).fill(null);
+  state.place = saved ? saved.place : 0;
   state.base = null;
   state.sent = null;
-  state.ownMarks = notes?.ownMarks ?? [];
-  state.toldHints = 0;
-  state.isMarking = false;
   state.isWaiting = false;
   state.isLeaving = false;
 }
 
-/** Keep what a reload would lose. */
-export function saveNotes() {
-  const { round, draft, place, ownMarks } = state;
-  if (round) keepNotes({ roundId: round.id, draft, place, ownMarks });
+export function saveDraft() {
+  const { round, draft, place } = state;
+  if (round) storeDraft(round.id, draft, place);
 }
 
 export const isFull = () => !state.draft.includes(null);
@@ -51,9 +43,3 @@ export function scoredDraft() {
 
 /** Whether the draft is a scored guess with no place chosen. The erase button then clears it. */
 export const isClearable = () => state.place === null && !!scoredDraft();
-
-/** Each emoji's mark. Certain marks override the player's own. */
-export function marks() {
-  if (state.round.isDaily) return bestMarks(state.round);
-  return certainMarks(state.round).map((mark, button) => mark || state.ownMarks[button] || "");
-}
