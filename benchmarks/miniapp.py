@@ -1,7 +1,7 @@
 """Benchmarks the Mini App: ``python -m benchmarks.miniapp``.
 
 - Latency from pressing *Guess* to the score, over HTTP, with one player.
-- Browser CPU time per guess, after 480 guesses and at the start of a round with 95,040 codes.
+- Browser CPU time per guess, after 480 guesses and at the start of a round.
 - Server CPU time with 1,000 viewers and ten guesses a second.
 - Load time over slow 3G.
 """

@@ -24,6 +24,7 @@ SCREENS: Final = Path(__file__).parents[2] / "docs" / "screens"
 PHONE: Final[dict[str, Any]] = {"viewport": {"width": 390, "height": 844}, "has_touch": True}
 SHORT_PHONE: Final[dict[str, Any]] = {"viewport": {"width": 360, "height": 600}, "has_touch": True}
 SMALL_PHONE: Final[dict[str, Any]] = {"viewport": {"width": 320, "height": 568}, "has_touch": True}
+HALF_OPEN: Final[dict[str, Any]] = {"viewport": {"width": 320, "height": 400}, "has_touch": True}
 
 
 @asynccontextmanager

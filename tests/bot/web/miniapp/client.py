@@ -9,11 +9,12 @@ from typing import Any
 from uuid import uuid4
 
 import httpx
+from playwright.async_api import Page
 
 from engine.game.days import day_of
 from engine.game.messages import OutgoingMessage
+from engine.game.model import Account, Round
 from engine.game.model import Room as Model
-from engine.game.model import Round
 from engine.game.request_id import RequestId
 from engine.game.rules import DAILY, count_points, draw
 from engine.game.themes import THEMES
@@ -81,6 +82,38 @@ async def secret_buttons(room: Room) -> list[int]:
     """Return the round's secret code as button indexes."""
     round_ = await room.round()
     return [round_.keyboard.index(code) for code in round_.secret]
+
+
+async def post_buttons(room: Room, buttons: Sequence[int], account: Account = BEN) -> None:
+    """Type a guess in the chat, given as button indexes."""
+    round_ = await room.round()
+    codes = [round_.keyboard[button] for button in buttons]
+    await room.post("".join(round_.theme.emoji_of(codes)), account)
+
+
+async def earn_marks(room: Room) -> list[int]:
+    """Let Ben get stuck, and return his marked guess: in place, elsewhere, and then absent."""
+    round_ = await room.round()
+    secret = await secret_buttons(room)
+    others = [button for button in range(round_.size.emoji) if button not in secret]
+    absent = others[: len(secret) - 2]
+    best = [secret[0], secret[2], *absent]
+    for guess in (
+        best,
+        [secret[2], secret[0], *absent],
+        [secret[3], secret[0], *absent],
+        [secret[3], secret[2], *absent],
+    ):
+        await post_buttons(room, guess)
+    return best
+
+
+async def link_to_telegram(page: Page) -> None:
+    """Give the Mini App the bot's link, without which it offers no *Share* button."""
+    await page.evaluate("""async () => {
+        const { session } = await import(document.querySelector("[href$='room.js']").href);
+        session.link = "https://t.me/codemojex_bot?startapp=room";
+    }""")
 
 
 async def add_many_guesses(room: Room) -> None:
