@@ -126,6 +126,7 @@ function show(round) {
   }
   if (round?.state !== "over") state.isLeaving = false; // a daily that was put aside may continue
   draw();
+  drawClock(leftMsOf(round));
 }
 
 export function showProblem(problem) {
