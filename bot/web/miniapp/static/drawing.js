@@ -111,11 +111,18 @@ export function drawDraft() {
   state.draft.forEach((button, place) => drawSlot(place, button, known[button]));
   [...$("keyboard").children].forEach((element, button) => drawButton(element, button, known[button]));
   drawScore();
+  highlightDraftRow();
   $("guess").textContent = guessLabel();
   // Use aria-disabled, so that screen reader users can still tab to the button.
   $("guess").ariaDisabled = !canGuess();
   $("erase").textContent = isClearable() ? "🗑️" : "⌫";
   $("erase").ariaLabel = text(isClearable() ? "clear" : "erase");
+}
+
+/** The board is sorted by score, so show the player where their guess has landed. */
+function highlightDraftRow() {
+  $("board").querySelector(".current")?.classList.remove("current");
+  if (state.round.state !== "over") scoredDraft()?.element?.classList.add("current");
 }
 
 /** In a daily, a repeated guess may be sent: the answer says that it is free. */
