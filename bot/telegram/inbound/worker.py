@@ -26,9 +26,14 @@ from engine.service.core.context import Services
 from engine.service.core.errors import is_transient
 
 _OPTIONS: Final = WorkerOptions(
-    batch=32, concurrency=200, lease_ms=4_000, grace_ms=1_000, one_group=True
+    batch=100, concurrency=200, lease_ms=4_000, grace_ms=1_000, one_group=True
 )
 _OVERTAKE_AFTER_MS: Final = 200
+_ITERATIONS_PER_UPDATE: Final = 4
+"""Iterations of the event loop between two starts. On an idle loop they take microseconds.
+
+This keeps each iteration short in a flood: a quiet room's guess needs dozens until its answer.
+"""
 
 
 def build_job(envelope: Envelope) -> Submission:
@@ -94,10 +99,9 @@ class UpdateWorker(Worker):
         self, envelopes: Sequence[Envelope], chat_turns: asyncio.Semaphore
     ) -> None:
         for envelope in envelopes:
-            # One update starts in each iteration of the event loop, and chats take turns. This
-            # keeps iterations short: a quiet room's guess needs dozens of them until its answer.
-            async with chat_turns, self._turn:
-                await asyncio.sleep(0)
+            async with chat_turns, self._turn:  # updates start one at a time, and chats take turns
+                for _ in range(_ITERATIONS_PER_UPDATE):
+                    await asyncio.sleep(0)
             if await may_be_urgent(envelope, self._processor.admins):
                 await self._handle_control(envelope, twin=build_urgent_copy(envelope))
             else:
