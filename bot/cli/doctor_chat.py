@@ -167,11 +167,10 @@ class _ChatCheck:
             self._report.ok("deleted the board")
 
     def _build_keyboard(self, renderer: Renderer, board: Board) -> InlineKeyboardMarkup:
+        room_id = RoomId(ROOM + _INVALID_ID)
         miniapp_url = None
         if self._settings.public_url and self._bot.bot.has_main_web_app:
-            room = RoomId(ROOM + _INVALID_ID)
-            miniapp_url = miniapp_link(self._bot.username, self._settings.signing_key, room)
-        room_id = RoomId(ROOM + _INVALID_ID)
+            miniapp_url = miniapp_link(self._bot.username, self._settings.signing_key, room_id)
         return build_round_keyboard(renderer, room_id, board.round, board.keyboard, miniapp_url)
 
     @contextmanager

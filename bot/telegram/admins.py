@@ -52,7 +52,7 @@ class ChatAdmins:
         return await self.is_admin(request.location.chat_ref, request.account.account_ref)
 
     async def is_admin(self, chat_ref: int, sender_ref: int) -> bool | None:
-        """Return None if Telegram can't say."""
+        """Fetch the chat's admins if that is due. Return None if Telegram can't say."""
         if sender_ref == chat_ref:  # an anonymous admin, or a private chat
             return True
         await asyncio.shield(self._refresh(chat_ref))

@@ -42,7 +42,7 @@ def upgrade() -> None:
 
 
 def _rule_out_zeros() -> None:
-    """Add to the hints of open rounds what their scores of 0 have ruled out."""
+    """In open rounds, rule out the emoji of guesses that scored 0. Earlier hints stay."""
     sql = op.get_bind()
     ruled_out: dict[str, set[str]] = {}
     for round_id, hints, guess in sql.execute(_SELECT_ZEROS):
