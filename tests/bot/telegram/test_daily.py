@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from itertools import permutations
+from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from sqlalchemy import update
@@ -43,14 +44,14 @@ async def test_member_solves_the_code_alone_and_the_group_sees_no_spoiler(
     await tap(private, ben, *secret, "Guess")
     over = await private.wait_for("in 2 guesses!")
     assert not live_boards(private)
-    copied = over.keyboard[0][0]["copy_text"]["text"]
-    assert copied.replace("\u200e", "").splitlines()[1:3] == [f"{marks} 76%", "🟩🟩🟩🟩🟩 100%"]
+    (shared,) = parse_qs(urlsplit(over.keyboard[0][0]["url"]).query)["url"]
+    assert shared.replace("\u200e", "").splitlines()[1:3] == [f"{marks} 76%", "🟩🟩🟩🟩🟩 100%"]
     await private.press(ben, over, "▶ Play a round")
     await private.wait_for("Round 2")
 
     await group.send(ana, "/today")
     standings = await group.wait_for("👑 2 guesses: \u2068Ben")
-    assert not any(emoji in copied + standings.text for emoji in secret)
+    assert not any(emoji in shared + standings.text for emoji in secret)
     await group.send_service(ben, {"left_chat_member": ben.to_dict()})
     await group.send(ana, "/today")
     assert "Ben" not in (await group.wait_for("a new code every day", 3)).text

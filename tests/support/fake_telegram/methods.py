@@ -381,8 +381,6 @@ class Methods:
             size = len(button.get("callback_data", "").encode())
             if not button["text"].strip() or size > _MAX_DATA or len(button) < 2:
                 raise self._problem(f"a button of {size} bytes: {button}", "BUTTON_DATA_INVALID")
-            if utf16_length(button.get("copy_text", {}).get("text", "-")) not in range(1, 257):
-                raise self._problem(f"a text to copy: {button}", "BUTTON_COPY_TEXT_INVALID")
             if "web_app" in button and chat.kind != "private":
                 raise self._problem(
                     f"{chat.title}: a web_app button outside of private chats",
