@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import random
 import signal
 import socket
 import time
@@ -16,6 +17,8 @@ from redis.crc import key_slot
 
 from bot.runtime.valkey import EmbeddedValkey
 
+_PORTS: Final = range(20_000, 32_000)
+"""Below the ephemeral ports, which another test could get before the server has started."""
 _SLOTS: Final = 16_384
 _PRIMARIES: Final = 3
 _READY_S: Final = 30
@@ -138,8 +141,9 @@ class Cluster:
 
 
 def find_free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for each in sockets:
-            each.bind(("127.0.0.1", 0))
-        return [each.getsockname()[1] for each in sockets]
+    ports: set[int] = set()
+    while len(ports) < count:
+        port = random.SystemRandom().choice(_PORTS)
+        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            ports.add(port)
+    return list(ports)

@@ -139,7 +139,7 @@ async def old_board_loses_its_buttons(case: Case) -> Count:
 async def admin_is_asked_to_try_again(case: Case) -> Count:
     group = case.open_group()
     case.fail_next_call(group)
-    await group.send(group.owner, "/pause@codemojex_bot")
+    await group.send(group.owner, "/newgame 120")  # for /pause, the entry would ask Telegram first
     return _count_texts(group, "Please try again")
 
 
