@@ -73,17 +73,7 @@ def render_rules(translator: Translator, size: Size) -> str:
     return f"<b>{translator.text('rules_title')}</b>\n\n{rules}"
 
 
-def render(translator: Translator, message: DailyFinished | DailyStandings | Digest) -> str:
-    match message:
-        case DailyFinished():
-            return _render_finished(translator, message)
-        case DailyStandings():
-            return _render_standings(translator, message)
-        case Digest():
-            return _render_digest(translator, message)
-
-
-def _render_finished(translator: Translator, over: DailyFinished) -> str:
+def render_finished(translator: Translator, over: DailyFinished) -> str:
     number = code_number_of(over.day)
     if over.is_solved:
         lines = [f"🎉 {translator.text('daily_solved', over.guess_count, number=number)}"]
@@ -121,7 +111,7 @@ def render_shared(translator: Translator, over: DailyFinished, link: str) -> str
     return "\n".join([*lines, link]).rstrip()
 
 
-def _render_standings(translator: Translator, standings: DailyStandings) -> str:
+def render_standings(translator: Translator, standings: DailyStandings) -> str:
     """The message is never edited, so it must stay true when more members solve the code."""
     lines = [
         f"🧩 <b>{render_title(translator, standings.day)}</b>",
@@ -135,7 +125,7 @@ def _render_standings(translator: Translator, standings: DailyStandings) -> str:
     return "\n".join(lines)
 
 
-def _render_digest(translator: Translator, digest: Digest) -> str:
+def render_digest(translator: Translator, digest: Digest) -> str:
     number = code_number_of(digest.day)
     if not digest.solved and digest.streak:
         return translator.text("digest_reminder", digest.streak)

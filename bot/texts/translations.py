@@ -20,7 +20,7 @@ Sentences = Mapping[str, str]
 def _read_sentences(path: Path) -> Sentences:
     in_python = _PLACEHOLDER.sub(r"{\1}", path.read_text(encoding="utf-8"))
     sentences: dict[str, str] = json.loads(in_python)
-    if sentences["miniapp_direction"] == "rtl":
+    if sentences.get("miniapp_direction") == "rtl":
         for key, sentence in sentences.items():
             sentences[key] = _COMMAND.sub(lambda found: isolate_command(found[0]), sentence)
     return sentences
