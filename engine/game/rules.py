@@ -41,11 +41,7 @@ SIZES: Final[Mapping[str, Size]] = {
 """From the smallest to the largest."""
 DAILY: Final = Size("daily-5", 5, 10, par=4, max_guesses=6)
 """The size reserved for dailies."""
-DAILY_SIZES: Final[Mapping[int, Size]] = {5: DAILY, 4: Size("daily", 4, 10, par=5, max_guesses=8)}
-"""By number of places. Databases still have the first dailies, which had four."""
-ALL_SIZES: Final[Mapping[str, Size]] = {
-    size.name: size for size in (*SIZES.values(), *DAILY_SIZES.values())
-}
+ALL_SIZES: Final[Mapping[str, Size]] = {**SIZES, DAILY.name: DAILY}
 
 
 def find_size(places: int) -> Size:

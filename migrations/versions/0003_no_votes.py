@@ -1,7 +1,4 @@
-"""Drop the votes to end a round, and the unsent messages about them.
-
-Revision: 20261229_no_votes, after 20261229_marks.
-"""
+"""Drop the votes to end a round, and the unsent messages about them."""
 
 import sqlalchemy as sa
 from alembic import op

@@ -1,7 +1,4 @@
-"""Replace hints with marks for the best guess, and a list of the emoji that are ruled out.
-
-Revision: 20261229_marks, after 20261228_installation.
-"""
+"""Replace hints with marks for the best guess, and a list of the emoji that are ruled out."""
 
 import sqlalchemy as sa
 from alembic import op

@@ -1,7 +1,4 @@
-"""Drop the streaks and records of rounds. Only each player's number of wins stays.
-
-Revision: 20261229_no_records, after 20261229_no_votes.
-"""
+"""Drop the streaks and records of rounds. Only each player's number of wins stays."""
 
 from alembic import op
 
