@@ -32,13 +32,9 @@ _THREADS: Final = 16
 
 
 def make_job(number: int, groups: int = GROUPS) -> Submission:
-    """Make a job whose payload is the current time. Its group has a weight, as on a plan."""
-    group = number % groups
+    """Make a job whose payload is the current time."""
     return Submission(
-        ROOM + encode(group),
-        JOB + encode(number),
-        b"%d" % time.monotonic_ns(),
-        weight=1 + group % 3,
+        ROOM + encode(number % groups), JOB + encode(number), b"%d" % time.monotonic_ns()
     )
 
 

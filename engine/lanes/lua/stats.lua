@@ -3,7 +3,7 @@
 --
 -- Arguments: groups
 -- Reply:     the longest wait of a group on the ring in microseconds, then per group { waiting,
---            in_flight, ceiling, weight, oldest_us, oldest_payload, lease_us, is_paused, is_held }
+--            in_flight, ceiling, weight, oldest_us, oldest_payload, lease_us, is_paused }
 -- Writes:    state
 local now = advance_clock(0)
 local first = call('ZRANGE', base .. 'served', 0, 0, 'WITHSCORES')[2]
@@ -59,7 +59,6 @@ for _, group in ipairs(ARGV) do
     oldest.payload,
     read_lease_us(group),
     call('SISMEMBER', base .. 'paused', group),
-    read_score('held', group, 0) > now and 1 or 0,
   }
 end
 return rows

@@ -58,8 +58,6 @@ class Model:
         state.jobs[it.job_id] = f"{it.group}{lane}{seq}000{len(note):03}{note}{it.payload.decode()}"
         if it.dedup:
             state.dedups[dedup_key] = it.job_id
-        if it.weight:
-            state.gweight[it.group] = it.weight
         if it.delay_ms:
             state.schedule[it.group + it.job_id] = seq + it.delay_ms * 1000
             return Admission.SCHEDULED

@@ -1,0 +1,27 @@
+"""The examples in the docstrings of `Lanes` and `Worker` are true."""
+
+from __future__ import annotations
+
+import ast
+import asyncio
+import inspect
+import re
+import textwrap
+
+import pytest
+from redis.asyncio import Redis
+
+import engine.lanes
+from engine.ids import IdMinter
+from engine.lanes import Lanes, Worker
+from tests.support.waiting import TIMEOUT_S
+
+
+@pytest.mark.parametrize("documented", [Lanes, Worker])
+async def test_example_runs(documented: type, redis: Redis) -> None:
+    (example,) = re.findall(r"::\n(.*?)\nArgs:", inspect.getdoc(documented) or "", re.DOTALL)
+    assert "assert " in example
+    code = compile(textwrap.dedent(example), "example", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
+    names = {**vars(engine.lanes), "asyncio": asyncio, "ids": IdMinter(node=0), "redis": redis}
+    async with asyncio.timeout(TIMEOUT_S):
+        await eval(code, names)  # noqa: S307 - our own docstring
