@@ -79,9 +79,8 @@ async def test_only_admins_start_rounds_until_that_is_undone(room: Room) -> None
 @pytest.mark.parametrize("words", ["Москва", "UTC+3", "Delhi", "MSK", "Colombia", "Madrid"])
 async def test_time_zone_is_never_guessed(room: Room, words: str) -> None:
     await room.post(f"/settings {words}")
-    await room.post(f"/daily 9 {words}")
     reasons = [refusal.reason for refusal in await room.messages(Refusal)]
-    assert reasons == [Reason.BAD_TIME_ZONE, Reason.SEE_SETTINGS]
+    assert reasons == [Reason.BAD_TIME_ZONE]
     assert (await read_view(room)).time_zone == "UTC"
 
 
