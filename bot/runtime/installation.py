@@ -6,7 +6,6 @@ identity is accepted: see ``docs/decisions/0018-servers-remember-their-installat
 
 import asyncio
 import json
-from contextlib import suppress
 from dataclasses import asdict
 from typing import Final
 
@@ -14,9 +13,8 @@ from bot.errors import ProgramError
 from bot.settings import Settings
 from engine import redis_keys
 from engine.lanes import RedisClient
-from engine.retries import is_set_within
 from engine.service.core.context import Services, write_even_if_full
-from engine.service.core.errors import SERVER_ERRORS
+from engine.service.core.tasks import repeat
 from engine.store.database import DATABASE_ERRORS, Database, is_missing_table
 from engine.store.installation import Installation, create_installation, find_installation
 
@@ -95,9 +93,7 @@ async def keep_redis_claimed(settings: Settings, services: Services, stop: async
     Raises:
         ProgramError: a server belongs to another installation.
     """
-    while not await is_set_within(stop, _CHECK_S):
-        with suppress(*SERVER_ERRORS, RuntimeError):  # the health checks report outages
-            await _claim_redis(settings, services)
+    await repeat(_claim_redis, _CHECK_S, stop, settings, services, fatal=ProgramError)
 
 
 async def _claim_redis(settings: Settings, services: Services) -> None:

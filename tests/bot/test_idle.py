@@ -1,0 +1,55 @@
+"""A bot rests while nobody plays."""
+
+import asyncio
+from collections import defaultdict
+
+import pytest
+from redis.asyncio import Redis
+
+from tests.bot.conftest import RunBot
+from tests.engine.service.conftest import statements
+from tests.support.fake_telegram import FakeTelegram
+from tests.support.waiting import wait_until
+
+__all__ = ["statements"]
+
+
+class FastMinute:
+    """Lets each background loop do a minute's work at once, by skipping its waits."""
+
+    def __init__(self) -> None:
+        self.begin = asyncio.Event()
+        self._clocks_s: dict[object, float] = defaultdict(float)
+
+    async def wait(self, stop: asyncio.Event, seconds: float) -> bool:
+        loop = asyncio.current_task()
+        self._clocks_s[loop] += seconds
+        if self._clocks_s[loop] > 60:
+            await stop.wait()
+        else:
+            await self.begin.wait()
+        return stop.is_set()
+
+    def is_over(self) -> bool:
+        return min(self._clocks_s.values()) > 60
+
+
+@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+async def test_idle_minute_takes_few_statements_and_few_writes_to_redis(
+    run_bot: RunBot,
+    telegram: FakeTelegram,
+    redis: Redis,
+    statements: list[str],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    minute = FastMinute()
+    monkeypatch.setattr("engine.service.core.tasks.is_set_within", minute.wait)
+    async with run_bot():
+        await wait_until(lambda: telegram.calls["getUpdates", 200], "the bot polls")
+        statements.clear()
+        await redis.config_resetstat()
+        minute.begin.set()
+        await wait_until(minute.is_over, "all loops have run for a minute")
+        commands = await redis.info("commandstats")
+        assert 120 < len(statements) <= 345  # rounds and pauses are checked every second
+        assert commands["cmdstat_set"]["calls"] <= 60  # a write costs Valkey an fsync
