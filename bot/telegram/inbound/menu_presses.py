@@ -5,7 +5,6 @@ from typing import Final
 
 from telegram import CallbackQuery, MaybeInaccessibleMessage
 
-from bot.quotas import Quota
 from bot.telegram.admins import ChatAdmins
 from bot.telegram.callback_data import MenuAction
 from bot.telegram.inbound.senders import locate_message, read_language, to_account
@@ -19,7 +18,6 @@ from engine.game.settings import OFF, Choice, MenuPage
 from engine.service.admin.access import check_admin
 from engine.service.admin.settings import change_setting, show_menu
 from engine.service.core.context import Outcome, Services
-from engine.service.core.metrics import Rejection
 from engine.service.core.requests import Request
 
 _MAX_AGE_MS: Final = DAY_MS
@@ -33,7 +31,6 @@ class MenuPresses:
         self._services = services
         self._rate_limiter = rate_limiter
         self._admins = admins
-        self._quota = Quota("60 per minute", services.metrics, Rejection.MENU_BUTTONS)
 
     async def handle(self, query: CallbackQuery, action: MenuAction) -> Toast:
         menu = query.message
@@ -44,7 +41,7 @@ class MenuPresses:
         request = Request(location, to_account(query.from_user), request_id, language)
         # Estimate first: afterwards, the edit may already have used the chat's last call.
         wait_ms = await self._rate_limiter.estimate_menu_wait_ms(location)
-        outcome = await self._apply(query, request, menu, action)
+        outcome = await self._apply(request, menu, action)
         # Read it again: the press may have changed the language.
         renderer = Renderer(await read_language(self._services, query.from_user))
         if isinstance(outcome, Refusal):
@@ -58,11 +55,7 @@ class MenuPresses:
         return Toast(" ".join(sentences))
 
     async def _apply(
-        self,
-        query: CallbackQuery,
-        request: Request,
-        menu: MaybeInaccessibleMessage,
-        action: MenuAction,
+        self, request: Request, menu: MaybeInaccessibleMessage, action: MenuAction
     ) -> Outcome | Refusal:
         ask_if_admin = partial(self._admins.ask_if_admin, request)
         refusal = await check_admin(self._services, request, ask_if_admin)
@@ -72,8 +65,6 @@ class MenuPresses:
         is_offered = action.setting is None or action.setting.is_offered_at(request.location)
         if age_ms > _MAX_AGE_MS or not is_offered:
             return Refusal(Reason.STALE_MENU)
-        if not self._quota.try_spend(query.from_user.id):
-            return Refusal(Reason.TOO_MANY_COMMANDS)
         if isinstance(action, MenuPage):
             return await show_menu(self._services, request, SettingsMenu(action, menu.message_id))
         return await change_setting(self._services, request, action, menu.message_id)

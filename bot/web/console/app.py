@@ -45,7 +45,7 @@ from engine.service.operators.revocations import is_link_revoked, revoke_link
 
 View = Callable[[QueryParams], Awaitable[Context]]
 
-_REQUEST_RATE: Final = "60 per 30 seconds"
+_REQUEST_RATE: Final = "2 per second burst 60"
 _REFRESH_S: Final = 1
 _MAX_INTERVAL_S: Final = 5
 _POLICY: Final = (
