@@ -1,7 +1,7 @@
 """Decides a player's language, for typed messages, buttons and the Mini App alike."""
 
 from bot.texts.translations import find_language
-from engine.service.admin.languages import read_chosen_language
+from engine.service.admin.languages import read_chosen_languages
 from engine.service.core.context import Services
 
 
@@ -13,5 +13,5 @@ def choose_language(chosen: str | None, app_language: str | None) -> str:
 async def read_player_language(
     services: Services, account_ref: int, app_language: str | None
 ) -> str:
-    chosen = await read_chosen_language(services, account_ref)
+    (chosen,) = await read_chosen_languages(services, [account_ref])
     return choose_language(chosen, app_language)

@@ -7,10 +7,10 @@ from telegram import Bot, ChatMember, ChatMemberRestricted
 from telegram.error import TelegramError
 
 from bot.quotas import Quota
+from engine.game.model import Ban
 from engine.ids import ChatId
-from engine.service.admin.bans import record_mute
+from engine.service.admin.bans import forget_ban, read_departure_ms, record_mute
 from engine.service.core.context import Services
-from engine.service.core.departures import forget_departure, read_departure_ms
 from engine.service.core.metrics import Rejection
 
 _TIMEOUT_S: Final = 3
@@ -47,7 +47,7 @@ class Members:
             return True
         if not await self._look_up(chat_ref, account_ref):
             return True
-        await forget_departure(services, chat_ref, account_ref)  # no update reported the return
+        await forget_ban(services, chat_ref, account_ref, Ban.DEPARTED)  # the return had no update
         return False
 
     async def _ask_if_member(self, chat_ref: int, account_ref: int) -> bool | None:

@@ -1,24 +1,26 @@
-"""Accounts that may not play in a group: ignored by its admins, or muted in Telegram."""
+"""Accounts that may not play in a group: ignored by its admins, muted, or no longer members."""
 
-from enum import StrEnum
 from hashlib import sha256
 from typing import Final, NamedTuple
 
-from sqlalchemy import case, delete, select, update
+from sqlalchemy import bindparam, case, delete, select, update
 
-from engine.game.model import Account
+from engine.game.days import DAY_MS
+from engine.game.model import Account, Ban
 from engine.ids import ChatId
 from engine.store.statements import Connection, Insert, Insertion, insert_rows
 from engine.store.tables import bans
 
 _MAX_MUTES: Final = 1_000
 """Per chat. Captcha bots mute every newcomer."""
+_DEPARTURE_MS: Final = 60 * DAY_MS
+"""How long a departure is remembered, as /privacy says."""
 _DELETE_BATCH_SIZE: Final = 1_000
-
-
-class Ban(StrEnum):
-    IGNORED = "ignored"
-    MUTED = "muted"
+_IS_OF_ACCOUNT: Final = (bans.c.chat == bindparam("chat")) & (
+    bans.c.account_hash == bindparam("hash")
+)
+_SELECT_BANS: Final = select(bans.c.reason, bans.c.since_ms).where(_IS_OF_ACCOUNT)
+_DELETE_BAN: Final = delete(bans).where(_IS_OF_ACCOUNT, bans.c.reason == bindparam("ban"))
 
 
 class IgnoredPlayer(NamedTuple):
@@ -31,11 +33,10 @@ def hash_account(account_ref: int) -> str:
     return sha256(f"ban:{account_ref}".encode()).hexdigest()[:32]
 
 
-async def find_bans(sql: Connection, chat: ChatId, account_ref: int) -> set[Ban]:
-    query = select(bans.c.reason).where(
-        bans.c.chat == chat, bans.c.account_hash == hash_account(account_ref)
-    )
-    return {Ban(reason) for reason in (await sql.execute(query)).scalars()}
+async def find_bans(sql: Connection, chat: ChatId, account_ref: int) -> dict[Ban, int]:
+    """Return an account's bans in a chat, each with the time when it was last saved."""
+    found = await sql.execute(_SELECT_BANS, {"chat": chat, "hash": hash_account(account_ref)})
+    return {Ban(row.reason): row.since_ms for row in found}
 
 
 async def list_ignored(sql: Connection, chat: ChatId) -> list[IgnoredPlayer]:
@@ -46,56 +47,54 @@ async def list_ignored(sql: Connection, chat: ChatId) -> list[IgnoredPlayer]:
 
 
 async def save_ignored(sql: Connection, chat: ChatId, account: Account, now_ms: int) -> None:
-    row = _build_row(chat, account.account_ref, Ban.IGNORED, now_ms) | {"name": account.name}
-    await insert_rows(sql, bans, [row], _replace_name)
+    await _save(sql, chat, account.account_ref, Ban.IGNORED, since_ms=now_ms, name=account.name)
 
 
-def _replace_name(insertion: Insert) -> Insertion:
-    changes = {"name": insertion.excluded.name}
-    return insertion.on_conflict_do_update(index_elements=bans.primary_key, set_=changes)
-
-
-async def rename_ignored(sql: Connection, account_ref: int, name: str) -> None:
-    is_of_account = bans.c.account_hash == hash_account(account_ref)
-    await sql.execute(
-        update(bans).where(is_of_account, bans.c.reason == Ban.IGNORED).values(name=name)
-    )
+async def save_departure(sql: Connection, chat: ChatId, account_ref: int, left_ms: int) -> None:
+    ends_ms = left_ms + _DEPARTURE_MS
+    await _save(sql, chat, account_ref, Ban.DEPARTED, since_ms=left_ms, ends_ms=ends_ms)
 
 
 async def save_mute(
     sql: Connection, chat: ChatId, account_ref: int, now_ms: int, ends_ms: int | None
 ) -> None:
     """Save or extend a mute, and forget the chat's oldest mutes beyond ``_MAX_MUTES``."""
-    row = _build_row(chat, account_ref, Ban.MUTED, now_ms) | {"ends_ms": ends_ms}
-    await insert_rows(sql, bans, [row], _keep_later_end)
+    await _save(sql, chat, account_ref, Ban.MUTED, since_ms=now_ms, ends_ms=ends_ms)
     is_mute = (bans.c.chat == chat) & (bans.c.reason == Ban.MUTED)
     newest_first = select(bans.c.account_hash).where(is_mute).order_by(bans.c.since_ms.desc())
     is_surplus = bans.c.account_hash.in_(newest_first.offset(_MAX_MUTES))
     await sql.execute(delete(bans).where(is_mute, is_surplus))
 
 
-def _keep_later_end(insertion: Insert) -> Insertion:
-    old = bans.c.ends_ms
-    new = insertion.excluded.ends_ms
-    later = case((old.is_(None) | (old > new), old), else_=new)
-    return insertion.on_conflict_do_update(index_elements=bans.primary_key, set_={"ends_ms": later})
+async def _save(sql: Connection, chat: ChatId, account_ref: int, ban: Ban, **rest: object) -> None:
+    key = {"chat": chat, "account_hash": hash_account(account_ref), "reason": ban.value}
+    await insert_rows(sql, bans, [key | rest], _renew)
 
 
-def _build_row(chat: ChatId, account_ref: int, ban: Ban, now_ms: int) -> dict[str, object]:
-    account_hash = hash_account(account_ref)
-    return {"chat": chat, "account_hash": account_hash, "reason": ban.value, "since_ms": now_ms}
+def _renew(insertion: Insert) -> Insertion:
+    new = insertion.excluded
+    old_end = bans.c.ends_ms
+    later_end = case((old_end.is_(None) | (old_end > new.ends_ms), old_end), else_=new.ends_ms)
+    changes = {"name": new.name, "since_ms": new.since_ms, "ends_ms": later_end}
+    return insertion.on_conflict_do_update(index_elements=bans.primary_key, set_=changes)
+
+
+async def anonymize_bans(sql: Connection, account_ref: int, name: str) -> None:
+    """For /deleteme: forget an account's departures, and rename it where it is ignored."""
+    is_own = bans.c.account_hash == hash_account(account_ref)
+    await sql.execute(delete(bans).where(is_own, bans.c.reason == Ban.DEPARTED))
+    await sql.execute(update(bans).where(is_own, bans.c.reason == Ban.IGNORED).values(name=name))
 
 
 async def delete_ban(sql: Connection, chat: ChatId, account_hash: str, ban: Ban) -> None:
-    is_of_account = (bans.c.chat == chat) & (bans.c.account_hash == account_hash)
-    await sql.execute(delete(bans).where(is_of_account, bans.c.reason == ban))
+    await sql.execute(_DELETE_BAN, {"chat": chat, "hash": account_hash, "ban": ban.value})
 
 
 async def delete_mutes(sql: Connection, chat: ChatId) -> None:
     await sql.execute(delete(bans).where(bans.c.chat == chat, bans.c.reason == Ban.MUTED))
 
 
-async def delete_ended_mutes(sql: Connection, now_ms: int) -> None:
+async def delete_ended_bans(sql: Connection, now_ms: int) -> None:
     has_ended = bans.c.ends_ms <= now_ms
     batch = select(bans.c.account_hash).where(has_ended).limit(_DELETE_BATCH_SIZE)
     await sql.execute(delete(bans).where(has_ended, bans.c.account_hash.in_(batch)))

@@ -8,11 +8,11 @@ from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
 
 from engine.game.messages import Reason, Refusal
-from engine.game.model import ChatLocation, Room
+from engine.game.model import Ban, ChatLocation, Room
 from engine.game.request_id import is_shown_outside_chat
 from engine.service.core.context import Services
 from engine.service.core.requests import Request
-from engine.store.bans import Ban, find_bans
+from engine.store.bans import find_bans
 from engine.store.rooms import find_chat_settings
 
 AskIfAdmin = Callable[[], Awaitable[bool | None]]
@@ -64,7 +64,7 @@ async def check_access(services: Services, request: Request) -> Refusal | None:
         settings = await find_chat_settings(sql, request.location.chat_ref)
         if settings is None:
             return None
-        bans: set[Ban] = set()
+        bans: Collection[Ban] = ()
         if request.account_ref is not None:
             bans = await find_bans(sql, settings.chat, request.account_ref)
     return find_access_refusal(request, settings.only_thread, bans)

@@ -1,22 +1,26 @@
-"""Keeps ignored players and muted members out of a group's game."""
+"""Keeps ignored players, muted members and former members out of a group's game."""
 
 from typing import Final
 
+from engine import redis_keys
 from engine.game.messages import AdminAction, Message, Reason, Refusal
-from engine.game.model import Account, Room
+from engine.game.model import Account, Ban, Room
+from engine.ids import ChatId
 from engine.service.core.context import Outcome, Services
 from engine.service.core.requests import Request, run_room_command
 from engine.store.bans import (
-    Ban,
     delete_ban,
-    delete_ended_mutes,
+    delete_ended_bans,
     delete_mutes,
+    find_bans,
     hash_account,
     list_ignored,
+    save_departure,
     save_ignored,
     save_mute,
 )
 from engine.store.daily import delete_member
+from engine.store.players import find_player
 from engine.store.rooms import find_chat_id, lock_chat
 from engine.store.statements import Connection
 
@@ -47,18 +51,40 @@ async def add_ignored(sql: Connection, room: Room, account: Account, now_ms: int
 async def record_mute(
     services: Services, chat_ref: int, account_ref: int, ends_ms: int | None
 ) -> None:
-    """Save or extend a mute. Without ``ends_ms``, it lasts until ``forget_mute``."""
+    """Save or extend a mute. Without ``ends_ms``, it lasts until ``forget_ban``."""
     async with services.database.transaction() as sql:
         chat = await find_chat_id(sql, chat_ref)
         if chat is not None:
             await save_mute(sql, chat, account_ref, services.clock.now_ms(), ends_ms)
 
 
-async def forget_mute(services: Services, chat_ref: int, account_ref: int) -> None:
+async def record_departure(services: Services, chat_ref: int, account_ref: int) -> None:
+    """Close a group's Mini App to a player who left, and stop listing their dailies there.
+
+    Nothing is stored about people who never played.
+    """
+    async with services.database.transaction() as sql:
+        player = await find_player(sql, account_ref)
+        chat = await find_chat_id(sql, chat_ref)
+        if player is None or chat is None:
+            return
+        await save_departure(sql, chat, account_ref, services.clock.now_ms())
+        await delete_member(sql, chat_ref, account_ref)
+    await services.redis.publish(redis_keys.DEPARTED_PLAYERS, player)
+
+
+async def read_departure_ms(services: Services, chat: ChatId, account_ref: int) -> int | None:
+    """Return when a player left a chat, or None if no departure is known."""
+    async with services.database.reading() as sql:
+        bans = await find_bans(sql, chat, account_ref)
+    return bans.get(Ban.DEPARTED)
+
+
+async def forget_ban(services: Services, chat_ref: int, account_ref: int, ban: Ban) -> None:
     async with services.database.transaction() as sql:
         chat = await find_chat_id(sql, chat_ref)
         if chat is not None:
-            await delete_ban(sql, chat, hash_account(account_ref), Ban.MUTED)
+            await delete_ban(sql, chat, hash_account(account_ref), ban)
 
 
 async def forget_all_mutes(services: Services, chat_ref: int) -> None:
@@ -68,7 +94,7 @@ async def forget_all_mutes(services: Services, chat_ref: int) -> None:
             await delete_mutes(sql, chat)
 
 
-async def forget_ended_mutes(services: Services) -> None:
-    """Telegram sends no update when a timed mute ends."""
+async def forget_ended_bans(services: Services) -> None:
+    """Forget old departures, and timed mutes, whose end Telegram doesn't report."""
     async with services.database.autocommit() as sql:
-        await delete_ended_mutes(sql, services.clock.now_ms())
+        await delete_ended_bans(sql, services.clock.now_ms())

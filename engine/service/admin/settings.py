@@ -8,11 +8,10 @@ from typing import Final
 
 from engine.game.days import HOUR_MS, find_next_hour_ms
 from engine.game.messages import BoardUpdate, Message, Reason, Refusal, SettingsMenu
-from engine.game.model import ChatLocation, Room
+from engine.game.model import Ban, ChatLocation, Room
 from engine.game.settings import HOUR, MORNING, MORNING_HOUR, OFF, Choice, MenuPage, Setting
 from engine.ids import PlayerId
 from engine.service.admin.bans import add_ignored
-from engine.service.admin.languages import cache_chosen_language
 from engine.service.admin.pause import (
     PauseView,
     end_pause,
@@ -22,7 +21,7 @@ from engine.service.admin.pause import (
 )
 from engine.service.core.context import Outcome, Services
 from engine.service.core.requests import OUTBOX_CAP, Request, run_room_command
-from engine.store.bans import Ban, IgnoredPlayer, delete_ban, hash_account, list_ignored
+from engine.store.bans import IgnoredPlayer, delete_ban, hash_account, list_ignored
 from engine.store.daily import read_player_zone
 from engine.store.digests import change_digest_time
 from engine.store.players import find_player, save_player, update_player
@@ -115,8 +114,6 @@ async def change_setting(
     # Do this for duplicates too: the first attempt may have crashed after its commit.
     if choice.setting.is_pause:
         await sync_other_topics(services, request.location)
-    if choice.setting is Setting.LANGUAGE and request.location.is_private:
-        await cache_chosen_language(services, request.location.chat_ref, choice.value)
     return outcome
 
 
@@ -133,8 +130,7 @@ async def _apply_choice(
         case Setting.UNIGNORE:
             await delete_ban(sql, room.chat, value, Ban.IGNORED)
         case Setting.LANGUAGE:
-            await update_chat(sql, room.chat, language=value)
-            await _update_player_if_private(services, sql, request, language=value)
+            await update_chat(sql, room.chat, language=value, is_language_chosen=room.is_private)
         case Setting.ZONE:
             await change_digest_time(
                 sql, room.chat, lambda time: replace(time, time_zone=value), now_ms

@@ -4,13 +4,12 @@ from typing import Final
 
 from engine.game.days import day_of, local_day_of
 from engine.game.messages import DailyStandings
-from engine.game.model import Account, ChatLocation
+from engine.game.model import Account, Ban, ChatLocation
 from engine.game.streaks import measure_streaks
 from engine.service.core.chats import reopen_chat
 from engine.service.core.context import Services
-from engine.store.bans import Ban, find_bans
+from engine.store.bans import find_bans
 from engine.store.daily import (
-    delete_member,
     list_solved_days,
     read_member_results,
     save_member,
@@ -39,12 +38,6 @@ async def join_group(services: Services, location: ChatLocation, account: Accoun
         await schedule_digest(sql, room.chat, now_ms)
     if room.is_unreachable:
         await reopen_chat(services, room.chat_ref, moves_boards=False)
-
-
-async def leave_group(services: Services, chat_ref: int, account_ref: int) -> None:
-    """Stop counting and listing a player's results in a group. Its streak stays."""
-    async with services.database.autocommit() as sql:
-        await delete_member(sql, chat_ref, account_ref)
 
 
 async def read_standings(services: Services, location: ChatLocation) -> DailyStandings:

@@ -6,10 +6,16 @@ from collections.abc import Callable
 import pytest
 
 from bot.commands import COMMANDS
+from engine.game.days import DAY_MS
 from engine.game.messages import DeletionOffer, Reason, Refusal, SettingsMenu
 from engine.game.model import Account
 from engine.game.settings import OFF, ON, MenuPage, Setting
-from engine.service.admin.bans import forget_ended_mutes, record_mute
+from engine.service.admin.bans import (
+    forget_ended_bans,
+    read_departure_ms,
+    record_departure,
+    record_mute,
+)
 from engine.service.admin.settings import SettingsView, read_settings
 from engine.service.core.context import Outcome, Services
 from engine.service.core.directory import register_player, register_room
@@ -20,6 +26,7 @@ from engine.service.privacy import accept_deletion
 from engine.store.daily import read_player_zone
 from engine.store.rounds import find_round
 from tests.engine.service.daily.playing import play_from, private_chat
+from tests.engine.service.test_privacy import press_delete
 from tests.support.room import ANA, BEN, MIRA, Room, score_all, unsent
 
 
@@ -178,7 +185,7 @@ async def test_timed_mute_ends_by_itself(room: Room, pass_time: Callable[[int], 
         await record_mute(services, room.location.chat_ref, BEN.account_ref, ends_ms)
     for outcome in (Reason.MUTED, Outcome.ACCEPTED):
         pass_time(30_000)
-        await forget_ended_mutes(services)
+        await forget_ended_bans(services)
         assert await tap_guess(room, BEN) is outcome
 
 
@@ -194,3 +201,20 @@ async def test_menu_has_a_bounded_share_of_an_outbox_that_members_filled(
     assert len(await room.messages(SettingsMenu)) == 4
     await room.choose(Setting.PAUSE, ON)
     assert (await room.board()).state == "paused"
+
+
+async def test_departure_is_forgotten_after_sixty_days_or_by_deleteme(
+    room: Room, pass_time: Callable[[int], None]
+) -> None:
+    services = room.services
+    await room.post("/newgame")
+    chat = (await register_room(services, room.location)).chat
+    for account in (BEN, MIRA):
+        await room.post(await room.wrong(), account)
+        await record_departure(services, room.location.chat_ref, account.account_ref)
+    await press_delete(room, BEN)
+    assert await read_departure_ms(services, chat, BEN.account_ref) is None
+    for days, is_known in ((59, True), (1, False)):
+        pass_time(days * DAY_MS)
+        await forget_ended_bans(services)
+        assert (await read_departure_ms(services, chat, MIRA.account_ref) is not None) == is_known

@@ -1,0 +1,45 @@
+"""The upgrade of the languages and departures of version 0.1."""
+
+from __future__ import annotations
+
+from alembic import command
+from sqlalchemy import text
+
+from bot.runtime.startup import open_services
+from bot.settings import load_settings
+from engine.ids import ChatId
+from engine.service.admin.bans import read_departure_ms
+from engine.service.admin.languages import read_chosen_languages
+from engine.store.database import Database
+from migrations.redis_data import upgrade_redis_data
+from migrations.run import _config, open_transaction
+
+_GROUP = ChatId("CHT00000000003")
+_OLD_DATA = """
+INSERT INTO chats (id, chat_ref, is_private, title, is_unreachable, language) VALUES
+    ('CHT00000000001', 1, true, '', false, 'en'),
+    ('CHT00000000002', 2, true, '', false, 'es'),
+    ('CHT00000000003', -1001, false, '', false, 'ar');
+INSERT INTO players (id, account_ref, name, language)
+VALUES ('PLR00000000001', 1, 'Ana', 'ru'), ('PLR00000000002', 2, 'Ben', NULL)
+"""
+
+
+async def test_chosen_languages_and_departures_survive(redis_url: str, database_url: str) -> None:
+    database = Database(database_url)
+    async with open_transaction(database) as old:
+        await old.run_sync(lambda sql: command.upgrade(_config(sql), "20261228_installation"))
+        for statement in _OLD_DATA.split(";"):
+            await old.execute(text(statement))
+    await database.close()
+
+    settings = load_settings()
+    async with open_services(settings, redis_url, database_url, is_migrating=True) as services:
+        redis = services.redis
+        old_keys = ("{codemojex}:languages", "{codemojex}:departures:2")
+        await redis.hset(old_keys[0], "1", "ru")
+        await redis.zadd(old_keys[1], {_GROUP: 5_000, "CHT000000Gone0": 6_000})
+        await upgrade_redis_data(redis, services.database)
+        assert await read_chosen_languages(services, [1, 2]) == ["ru", None]
+        assert await read_departure_ms(services, _GROUP, 2) == 5_000
+        assert not await redis.exists(*old_keys)
