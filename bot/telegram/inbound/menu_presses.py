@@ -5,10 +5,9 @@ from typing import Final
 
 from telegram import CallbackQuery, MaybeInaccessibleMessage
 
-from bot.telegram.admins import ChatAdmins
 from bot.telegram.callback_data import MenuAction
+from bot.telegram.client import TelegramClient
 from bot.telegram.inbound.senders import locate_message, read_language, to_account
-from bot.telegram.rate_limiter import RateLimiter
 from bot.telegram.toasts import Toast
 from bot.texts.render import Renderer
 from engine.game.days import DAY_MS
@@ -27,10 +26,10 @@ _NOTICEABLE_MS: Final = 1_500
 
 
 class MenuPresses:
-    def __init__(self, services: Services, rate_limiter: RateLimiter, admins: ChatAdmins) -> None:
+    def __init__(self, services: Services, client: TelegramClient) -> None:
         self._services = services
-        self._rate_limiter = rate_limiter
-        self._admins = admins
+        self._rate_limiter = client.rate_limiter
+        self._admins = client.admins
 
     async def handle(self, query: CallbackQuery, action: MenuAction) -> Toast:
         menu = query.message

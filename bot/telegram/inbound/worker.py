@@ -63,7 +63,7 @@ async def may_be_urgent(envelope: Envelope, admins: ChatAdmins) -> bool:
 class UpdateWorker(Worker):
     """The queue's ceiling is 1, so only one task in all processes handles a chat's updates."""
 
-    def __init__(self, services: Services, processor: UpdateProcessor) -> None:
+    def __init__(self, services: Services, processor: UpdateProcessor, admins: ChatAdmins) -> None:
         super().__init__(
             services.updates,
             self._handle_chat,
@@ -73,6 +73,7 @@ class UpdateWorker(Worker):
         )
         self._queues = services.updates
         self._processor = processor
+        self._admins = admins
         self._turn = asyncio.Lock()
         self._control_locks = WeakValueDictionary[int, asyncio.Lock]()
         self._handled = TTLCache[str, None](10_000, ttl=600)
@@ -84,7 +85,7 @@ class UpdateWorker(Worker):
         envelopes = [read_envelope(json.loads(job.payload)) for job in jobs]
         if updates.is_urgent(jobs[0].group):
             for envelope in envelopes:
-                if await self._processor.admins.is_admin(envelope.chat_ref, envelope.sender_ref):
+                if await self._admins.is_admin(envelope.chat_ref, envelope.sender_ref):
                     await self._handle_control(envelope, twin=build_job(envelope))
             return
         weight = math.ceil(len(jobs) / _OPTIONS.batch)  # a claim grows with the chat's weight
@@ -102,7 +103,7 @@ class UpdateWorker(Worker):
             async with chat_turns, self._turn:  # updates start one at a time, and chats take turns
                 for _ in range(_ITERATIONS_PER_UPDATE):
                     await asyncio.sleep(0)
-            if await may_be_urgent(envelope, self._processor.admins):
+            if await may_be_urgent(envelope, self._admins):
                 await self._handle_control(envelope, twin=build_urgent_copy(envelope))
             else:
                 await self._handle_once(envelope)

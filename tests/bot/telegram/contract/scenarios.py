@@ -18,8 +18,8 @@ from bot.cli import serve
 from bot.cli.doctor_chat import _ChatCheck, _StepFailedError
 from bot.errors import ProgramError
 from bot.settings import Settings
-from bot.telegram.admins import ChatAdmins
 from bot.telegram.api import AiohttpRequest, configure_account, initialize_bot
+from bot.telegram.client import TelegramClient
 from bot.telegram.inbound.polling import Poller
 from bot.telegram.inbound.webhook import Webhook
 from bot.telegram.profile import BotProfile
@@ -172,9 +172,8 @@ async def score_is_shown_by_the_next_press(case: Case) -> Count:
 async def mini_app_gets_a_message_to_share(case: Case) -> Count:
     """Without one, it shares a link."""
     bot = await case.start_bot()
-    access = TelegramAccess(
-        case.shared.services, bot, b"key", ChatAdmins(case.shared.services, bot)
-    )
+    services = case.shared.services
+    access = TelegramAccess(services, TelegramClient(services, bot, 0), b"key")
     case.fail_next_call()
     message_id = await access.prepare_message(1, "Title", "Text")
     return lambda: message_id is not None

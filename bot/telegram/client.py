@@ -1,0 +1,22 @@
+"""The one Bot API client of a process."""
+
+from telegram import Bot
+
+from bot.telegram.admins import ChatAdmins
+from bot.telegram.boards import RecentMessages
+from bot.telegram.members import Members
+from bot.telegram.rate_limiter import RateLimiter
+from bot.telegram.toasts import Toasts
+from engine.service.core.context import Services
+
+
+class TelegramClient:
+    """A bot, with the limits and caches that handlers, deliveries and the Mini App share."""
+
+    def __init__(self, services: Services, bot: Bot, calls_per_second: int) -> None:
+        self.bot = bot
+        self.rate_limiter = RateLimiter(services.redis, calls_per_second)
+        self.admins = ChatAdmins(services, bot)
+        self.members = Members(services, bot)
+        self.toasts = Toasts(services, bot)
+        self.recent_messages = RecentMessages(services.redis)
