@@ -127,25 +127,25 @@ class _Version:
         await self._guess_together(self._players, Player.tap_guess)
 
     async def type_one_by_one(self) -> None:
-        async with self._measure_cpu("a typed guess", aim="1.1x"):
+        async with self._measure_cpu("a typed guess"):
             await self._guess_one_by_one(self._players * 3, Player.type_guess)
 
     async def tap_one_by_one(self) -> None:
-        async with self._measure_cpu("a tapped guess", aim="0.9x"):
+        async with self._measure_cpu("a tapped guess"):
             await self._guess_one_by_one(self._players, Player.tap_guess)
 
     async def end_rounds(self) -> None:
         winners = await self._open_rounds(2 * _CHATS)
         await self._guess_together(winners * 8, Player.type_guess)
-        async with self._measure_cpu("a round's end", aim="0.6x"):
+        async with self._measure_cpu("a round's end"):
             await self._guess_one_by_one(winners, lambda each: each.type_codes(each.round.secret))
 
     async def flood(self) -> None:
-        async with self._measure_cpu("a guess in a flood", aim="1.4x"):
+        async with self._measure_cpu("a guess in a flood"):
             await self._guess_together(self._players * 30, Player.type_guess)
 
     async def tap_together(self) -> None:
-        async with self._measure_cpu("a guess while 48 people tap", aim="1.2x"):
+        async with self._measure_cpu("a guess while 48 people tap"):
             for _ in range(3):
                 await self._guess_together(self._players, Player.tap_guess)
 
@@ -212,14 +212,14 @@ class _Version:
         await wait_until(has_rows, f"{table.name} has {count} rows", _TIMEOUT_MS, poll_ms=100)
 
     @asynccontextmanager
-    async def _measure_cpu(self, name: str, aim: str) -> AsyncIterator[None]:
+    async def _measure_cpu(self, name: str) -> AsyncIterator[None]:
         pids = find_pids(self._installation).values()
         guesses_before = self._guesses
         before_s = sum(map(read_cpu_s, pids))
         yield
         used_s = sum(map(read_cpu_s, pids)) - before_s
         per_guess_ms = 1_000 * used_s / (self._guesses - guesses_before)
-        self.samples[_Metric(f"CPU of {name}", "ms", aim)].append(per_guess_ms)
+        self.samples[_Metric(f"CPU of {name}", "ms")].append(per_guess_ms)
 
     @asynccontextmanager
     async def _count_calls(self, name: str, sql_aim: str, redis_aim: str) -> AsyncIterator[None]:

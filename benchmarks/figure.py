@@ -27,7 +27,7 @@ class Figure:
         times = "" if self.ratio is None else f"{self.ratio:.2f}x {self.beside}"
         aim = f"[{self.aim}]" if self.aim else ""
         return (
-            f"{self.what:58} {round_figure(self.value):>8} {self.unit:8} {times:30} {aim}".rstrip()
+            f"{self.what:58} {round_figure(self.value):>8} {self.unit:8} {times:36} {aim}".rstrip()
         )
 
 

@@ -1,19 +1,15 @@
-"""Producers and workers of the lanes and of dramatiq, for a fair comparison.
+"""Producers and workers of the lanes and of dramatiq.
 
-``python -m benchmarks.queues NAME URL JOBS`` is a worker that runs JOBS jobs. It prints a line when
-it is ready, and then its jobs per second and their latencies.
+``python -m benchmarks.queues NAME URL JOBS BATCH`` is a worker that runs JOBS jobs, and prints how
+many it ran per second. The lanes take BATCH jobs a claim.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
-import statistics
-import subprocess
 import sys
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Any, Final
 
 import dramatiq
@@ -25,108 +21,69 @@ from engine.ids import JOB, ROOM, encode
 from engine.lanes import Job, Lanes, Submission, Worker, WorkerOptions
 
 GROUPS: Final = 10_000
-_BATCH_SIZE: Final = 1_000
+_PAYLOAD: Final = "1" * 16
 # The fastest setting for each queue.
-_OPTIONS: Final = WorkerOptions(batch=200, concurrency=4)
+_CONCURRENCY: Final = 4
 _THREADS: Final = 16
 
 
 def make_job(number: int, groups: int = GROUPS) -> Submission:
-    """Make a job whose payload is the current time."""
-    return Submission(
-        ROOM + encode(number % groups), JOB + encode(number), b"%d" % time.monotonic_ns()
-    )
+    return Submission(ROOM + encode(number % groups), JOB + encode(number), _PAYLOAD.encode())
 
 
-def send(name: str, url: str, jobs: int, interval_s: float = 0) -> None:
-    """Enqueue jobs, either together or one by one at an interval."""
+def send(name: str, url: str, jobs: int) -> None:
     if name == "lanes":
-        uvloop.run(_send_to_lanes(url, jobs, interval_s))
+        uvloop.run(_send_to_lanes(url, jobs))
         return
     actor = _declare_actor(url, [])
     for _ in range(jobs):
-        time.sleep(interval_s)
-        actor.send(time.monotonic_ns())
+        actor.send(_PAYLOAD)
 
 
-async def _send_to_lanes(url: str, jobs: int, interval_s: float) -> None:
+async def _send_to_lanes(url: str, jobs: int) -> None:
     async with Redis.from_url(url) as redis:
-        lanes = Lanes(redis, "bench", job_kind=JOB)
-        batch_size = 1 if interval_s else _BATCH_SIZE
-        for first in range(0, jobs, batch_size):
-            await asyncio.sleep(interval_s)
-            await lanes.enqueue_many(
-                make_job(number) for number in range(first, min(first + batch_size, jobs))
-            )
+        await Lanes(redis, "bench", job_kind=JOB).enqueue_many(map(make_job, range(jobs)))
 
 
-@contextmanager
-def start_worker(
-    name: str, url: str, jobs: int, python: str = sys.executable
-) -> Iterator[subprocess.Popen[str]]:
-    """Start a worker process and wait until it is ready."""
-    # -P imports the checkout that belongs to this Python, not the working directory.
-    command = [python, "-P", "-m", "benchmarks.queues", name, url, str(jobs)]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:  # noqa: S603 - our own
-        try:
-            assert process.stdout is not None
-            process.stdout.readline()
-            yield process
-        finally:
-            process.kill()
-
-
-def read_result(process: subprocess.Popen[str]) -> dict[str, float]:
-    """Read the result that a worker prints when it finishes."""
-    assert process.stdout is not None
-    result: dict[str, float] = json.loads(process.stdout.readline())
-    return result
-
-
-async def _work_off_lanes(url: str, jobs: int, waits_ns: list[int]) -> None:
+async def _work_off_lanes(url: str, jobs: int, batch: int) -> None:
     stop = asyncio.Event()
+    handled: list[bytes] = []
 
     async def handle(claimed: list[Job]) -> None:
-        now_ns = time.monotonic_ns()
-        waits_ns.extend(now_ns - int(job.payload) for job in claimed)
-        if len(waits_ns) >= jobs:
+        handled.extend(job.payload for job in claimed)
+        if len(handled) >= jobs:
             stop.set()
 
+    options = WorkerOptions(batch=batch, concurrency=_CONCURRENCY)
     async with Redis.from_url(url) as redis:
-        await Worker(Lanes(redis, "bench", job_kind=JOB), handle, _OPTIONS).run(stop)
+        await Worker(Lanes(redis, "bench", job_kind=JOB), handle, options).run(stop)
 
 
-def _declare_actor(url: str, waits_ns: list[int]) -> Any:
+def _declare_actor(url: str, handled: list[str]) -> Any:
     broker = RedisBroker(url=url, middleware=[])  # type: ignore[no-untyped-call] # it has no annotations
 
-    def work(sent_ns: int) -> None:
-        waits_ns.append(time.monotonic_ns() - sent_ns)
+    def work(payload: str) -> None:
+        handled.append(payload)
 
     return dramatiq.actor(broker=broker, actor_name="work")(work)
 
 
-def _work_off_dramatiq(url: str, jobs: int, waits_ns: list[int]) -> None:
-    worker = dramatiq.Worker(_declare_actor(url, waits_ns).broker, worker_threads=_THREADS)
+def _work_off_dramatiq(url: str, jobs: int) -> None:
+    handled: list[str] = []
+    worker = dramatiq.Worker(_declare_actor(url, handled).broker, worker_threads=_THREADS)
     worker.start()
-    while len(waits_ns) < jobs:
+    while len(handled) < jobs:
         time.sleep(0.001)
 
 
-def main(name: str, url: str, jobs: int) -> None:
-    waits_ns: list[int] = []
-    print("ready", flush=True)
+def main(name: str, url: str, jobs: int, batch: int) -> None:
     began_s = time.monotonic()
     if name == "lanes":
-        uvloop.run(_work_off_lanes(url, jobs, waits_ns))
+        uvloop.run(_work_off_lanes(url, jobs, batch))
     else:
-        _work_off_dramatiq(url, jobs, waits_ns)
-    seconds = time.monotonic() - began_s
-    cuts = statistics.quantiles(waits_ns, n=100)
-    print(
-        json.dumps({"per_s": jobs / seconds, "p50_ms": cuts[49] / 1e6, "p99_ms": cuts[98] / 1e6}),
-        flush=True,
-    )
+        _work_off_dramatiq(url, jobs)
+    print(json.dumps({"per_s": jobs / (time.monotonic() - began_s)}))
 
 
 if __name__ == "__main__":
-    main(sys.argv[1], sys.argv[2], int(sys.argv[3]))
+    main(sys.argv[1], sys.argv[2], int(sys.argv[3]), int(sys.argv[4]))

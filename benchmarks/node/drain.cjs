@@ -14,7 +14,8 @@ let began;
 async function handle() {
   done += 1;
   if (done === jobs) {
-    console.log(jobs / (Number(process.hrtime.bigint() - began) / 1e9));
+    const seconds = Number(process.hrtime.bigint() - began) / 1e9;
+    console.log(JSON.stringify({ per_s: jobs / seconds }));
     process.exit(0);
   }
 }
