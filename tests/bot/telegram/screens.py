@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import html
-import random
 import re
 from base64 import b64encode
 from collections.abc import Sequence
@@ -23,7 +22,6 @@ from engine.game.model import Round
 from engine.game.themes import THEMES
 from tests.bot.telegram.guessing import (
     choose,
-    find_time_label,
     open_menu,
     read_round,
     start_round,
@@ -36,7 +34,6 @@ from tests.support.waiting import wait_until
 
 STYLE: Final = Path(__file__).with_suffix(".css").read_text(encoding="utf-8")
 _KEYBOARD: Final = " ".join((*THEMES["fruits"].emoji, *THEMES["animals"].emoji))
-_SETTINGS_ZONES: Final = {"en": "Europe/Berlin", "ru": "Europe/Moscow", "ar": "Africa/Cairo"}
 _PLAYERS: Final = {"en": ("Ana", "Ben", "Mira"), "ar": ("لينا", "عمر", "Sam")}
 _TIME: Final = re.compile(r"<tg-time[^>]*>(.*?)</tg-time>")
 
@@ -126,7 +123,7 @@ async def guess_by_taps(chat: Chat, player: User, guess: Sequence[str], renderer
 
 
 async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) -> None:
-    """Take screenshots of play in a group and in a private chat."""
+    """Take screenshots of a round, the daily and the settings."""
     async with FakeTelegram(is_unlimited=True) as telegram, open_browser() as browser:
         telegram.has_mini_app = True
         bot = settings.model_copy(
@@ -146,55 +143,19 @@ async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) ->
         await group.set_status(telegram.bot, "member")
         await group.wait_for("Welcome")
         await start_round(bot, group, ana, "normal fruits")
-        await take(browser, "chat-opening", group, ben)
-        round_, rng = await read_round(bot, group), random.Random(5)
+        round_ = await read_round(bot, group)
         secret = round_.theme.emoji_of(round_.secret)
-        keyboard = round_.theme.emoji_of(round_.keyboard)
         for player, guess in zip(cycle((theo, mira, ben, ana)), make_guesses(round_)):
             await guess_by_taps(group, player, guess, Renderer())
         toast = await tap(group, mira, *secret[:3])
         await take(browser, "chat-board", group, ben, toast=toast, last=1)
-        names = (
-            "Noor",
-            "Emil",
-            "Zoe",
-            "Ravi",
-            "Lena",
-            "Sam",
-            "Yuki",
-            "Otto",
-            "Pia",
-            "Max",
-            "Ida",
-            "Juan",
-        )
-        people = [telegram.user(name) for name in names]
-        for _ in range(4):
-            guesses = [rng.sample(keyboard, 5) for _ in people]
-            await asyncio.gather(
-                *(group.send(one, "".join(it)) for one, it in zip(people, guesses, strict=True))
-            )
-        await group.wait_for("by 12 players")
-        await take(browser, "chat-busy", group, ben, last=3)
         await tap(group, mira, *secret[3:], "Guess")
         await group.wait_for("cracked it")
-        await take(browser, "chat-reveal", group, ben, last=1)
         await take(browser, "chat-reveal-keyboard", group, ben, width=360, has_keyboard=True)
-        private = telegram.private(ana)
-        await private.send(ana, "/start")
-        await private.wait_for("Welcome")
-        await private.send(ana, "hello?")
-        await private.wait_for("/newgame")
-        await private.send(ana, "/rules")
-        await private.wait_for("The rules")
-        await take(browser, "chat-private", private, ana)
         await photograph_group_daily(browser, bot, group, telegram.private(mira), mira)
         await photograph_round(browser, bot, telegram, "en")
         await photograph_round(browser, bot, telegram, "ar")
-        await photograph_language(browser, bot, telegram, "ar")
-        await photograph_language(browser, bot, telegram, "ru")
-        for language in _SETTINGS_ZONES:
-            await photograph_settings(browser, bot, telegram, language)
+        await photograph_settings(browser, bot, telegram)
         stop.set()
         await running
 
@@ -241,31 +202,6 @@ async def join_pictures(browser: Browser, name: str, pictures: Sequence[bytes]) 
     await page.close()
 
 
-async def photograph_language(
-    browser: Browser, bot: Settings, telegram: FakeTelegram, language: str
-) -> None:
-    """Take screenshots of a round in the given language."""
-    renderer = Renderer(language)
-    lina = telegram.user("Lina", language_code=language)
-    omar = telegram.user("Omar")
-    group = telegram.supergroup("Codemojex", lina, omar)
-    await group.set_status(telegram.bot, "member")
-    await group.send(lina, "/newgame normal fruits")
-    await group.wait_for(renderer.text("board_empty"))
-    await take(browser, f"chat-{language}-opening", group, lina)
-    round_ = await read_round(bot, group)
-    secret = round_.theme.emoji_of(round_.secret)
-    for player, guess in zip(cycle((lina, omar)), make_guesses(round_)):
-        await guess_by_taps(group, player, guess, renderer)
-    await take(browser, f"chat-{language}-board", group, lina, last=1, width=360)
-    await group.send(lina, "".join(secret))
-    await group.wait_for(renderer.text("secret_was", code=""))
-    await group.send(lina, "/help")
-    await group.wait_for(renderer.text("command_help"))
-    await take(browser, f"chat-{language}", group, lina, last=3)
-    await photograph_daily(browser, bot, telegram.private(lina), lina, language)
-
-
 async def photograph_group_daily(
     browser: Browser, bot: Settings, group: Chat, private: Chat, player: User
 ) -> None:
@@ -274,49 +210,29 @@ async def photograph_group_daily(
     invitation = await group.wait_for("a new code every day")
     press = await group.press(player, invitation, "Today's code")
     await press.answer
-    await photograph_daily(browser, bot, private, player, "en")
+    await photograph_daily(browser, bot, private, player)
     await group.send(player, "/today")
     await group.wait_for("The first to crack it")
     await take(browser, "daily-group", group, player, last=2, width=360)
 
 
-async def photograph_settings(
-    browser: Browser, bot: Settings, telegram: FakeTelegram, language: str
-) -> None:
-    """Take screenshots of a forum's menu and its paused board, on a small phone."""
-    text = Renderer(language).text
-    lina = telegram.user("Lina", language_code=language)
-    omar = telegram.user("Omar")
-    forum = telegram.supergroup("Codemojex", lina, omar, is_forum=True)
+async def photograph_settings(browser: Browser, bot: Settings, telegram: FakeTelegram) -> None:
+    """Take a screenshot of a paused forum's menu, on a small phone."""
+    text = Renderer().text
+    lina = telegram.user("Lina")
+    forum = telegram.supergroup("Codemojex", lina, telegram.user("Omar"), is_forum=True)
     await forum.set_status(telegram.bot, "member")
     await forum.wait_for(text("welcome"))
-    await forum.send(lina, "/newgame")
-    board = await forum.wait_for(text("board_empty"))
-    round_ = await read_round(bot, forum)
-    await forum.send(omar, "".join(round_.theme.emoji_of(round_.secret[::-1])))
-    await forum.wait_for(text("board_last", guess=""))
+    await start_round(bot, forum, lina, "normal")
     menu = await open_menu(forum, lina)
-    name = f"settings-{language}"
-    time_zone = _SETTINGS_ZONES[language]
-    await choose(menu, lina, text("button_zone"))
-    await choose(menu, lina, find_time_label(menu, time_zone))
-    await take(browser, f"{name}-places", forum, lina, last=2, width=360, is_small=True)
-    await choose(menu, lina, text("button_back"), text("button_back"))
-    await forum.press(lina, menu, data=f"c:zone:{time_zone}")  # it may be on a later page
+    await forum.press(lina, menu, data="c:zone:Europe/Berlin")
     await choose(menu, lina, text("button_pause_all"), text("button_pause_hour"))
-    await take(browser, name, forum, lina, last=2, width=360, is_small=True)
-    await wait_until(lambda: text("button_resume") in board.labels, "the board is paused")
-    for message in forum.messages.values():
-        message.is_deleted = message is not board
-    await take(browser, f"{name}-board", forum, lina, width=360, is_small=True)
+    await take(browser, "settings", forum, lina, last=2, width=360, is_small=True)
 
 
-async def photograph_daily(
-    browser: Browser, bot: Settings, private: Chat, player: User, language: str
-) -> None:
-    """Take screenshots of a daily's board and result on a small phone."""
-    renderer = Renderer(language)
-    suffix = "" if language == "en" else f"-{language}"
+async def photograph_daily(browser: Browser, bot: Settings, private: Chat, player: User) -> None:
+    """Solve the daily, and take a screenshot of its board on a small phone."""
+    renderer = Renderer()
     await private.send(player, "/today")
     board = await private.wait_for(renderer.text("daily_empty"))
     daily = await read_round(bot, private)
@@ -325,10 +241,9 @@ async def photograph_daily(
             press = await private.press(player, board, label)
             await press.answer
         await private.wait_for(renderer.text("daily_progress", number=number, total=6))
-    await take(browser, f"daily-board{suffix}", private, player, last=1, width=360)
+    await take(browser, "daily-board", private, player, last=1, width=360)
     await private.send(player, "".join(daily.theme.emoji_of(daily.secret)))
     await private.wait_for(renderer.text("daily_record", played=1, solved=1))
-    await take(browser, f"daily-solved{suffix}", private, player, last=1, width=360)
 
 
 if __name__ == "__main__":

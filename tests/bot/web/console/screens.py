@@ -17,7 +17,7 @@ from engine.service.operators import actions
 from engine.service.workers.pool import WorkerPool
 from tests.bot.web.console.client import make_token, open_room, serve_console
 from tests.bot.web.miniapp.client import SilentMessenger
-from tests.support.browser import PHONE, SCREENS, fill_screens, open_browser
+from tests.support.browser import SCREENS, fill_screens, open_browser
 from tests.support.room import ANA, BEN, MIRA, OLGA, Room, queue_updates
 
 QUIET_TITLES: Final = ("Friday Friends", "Familia 🌻", "Шахматный клуб", "أصدقاء الحي")
@@ -57,21 +57,12 @@ async def start_chats(services: Services, tasks: asyncio.TaskGroup, stop: asynci
         tasks.create_task(keep_guessing(room, ANA, 12 - 3 * number, stop))
 
 
-async def take_pictures(desktop: Page, phone: Page) -> None:
+async def take_pictures(page: Page) -> None:
     await asyncio.sleep(WATCHED_S)  # the charts fill while the console is open
-    await desktop.screenshot(path=SCREENS / "console.png", full_page=True)
-    await phone.screenshot(path=SCREENS / "console-phone.png")
-    await desktop.emulate_media(color_scheme="dark")
-    await desktop.screenshot(path=SCREENS / "console-dark.png", full_page=True)
-    await desktop.emulate_media(color_scheme="light")
-    await desktop.get_by_role("link", name="Emoji Masters").click()
+    await page.screenshot(path=SCREENS / "console.png", full_page=True)
+    await page.get_by_role("link", name="Emoji Masters").click()
     await asyncio.sleep(WATCHED_S / 2)
-    await phone.get_by_role("row").get_by_role("link", name="Pause").first.click()
-    await phone.get_by_role("button").wait_for()
-    await phone.screenshot(path=SCREENS / "console-confirm.png")
-    await phone.get_by_role("button").click()
-    await asyncio.sleep(WATCHED_S / 4)
-    await desktop.screenshot(path=SCREENS / "console-room.png", full_page=True)
+    await page.screenshot(path=SCREENS / "console-room.png", full_page=True)
 
 
 async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) -> None:
@@ -82,13 +73,11 @@ async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) ->
         open_browser() as browser,
         asyncio.TaskGroup() as tasks,
     ):
-        desktop = await browser.new_page(viewport={"width": 1280, "height": 720})
-        phone = await browser.new_page(device_scale_factor=2, **PHONE)
-        for page in (desktop, phone):
-            await page.goto(f"{address}enter#{make_token()}")
+        page = await browser.new_page(viewport={"width": 1280, "height": 720})
+        await page.goto(f"{address}enter#{make_token()}")
         await start_chats(services, tasks, stop)
         tasks.create_task(WorkerPool(services, SilentMessenger()).run(stop))
-        await take_pictures(desktop, phone)
+        await take_pictures(page)
         stop.set()
 
 
