@@ -13,7 +13,8 @@ from bot.errors import ProgramError
 from bot.settings import Settings
 from engine import redis_keys
 from engine.lanes import RedisClient
-from engine.service.core.context import Services, write_even_if_full
+from engine.service.core.context import Services
+from engine.service.core.heartbeat import write_even_if_full
 from engine.service.core.tasks import repeat
 from engine.store.database import DATABASE_ERRORS, Database, is_missing_table
 from engine.store.installation import Installation, create_installation, find_installation

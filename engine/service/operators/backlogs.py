@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 from typing import Final
 
-from engine import ids, redis_keys
+from engine import ids
 from engine.ids import RoomId
 from engine.lanes import GroupStats, Partitions, Stats
 from engine.service.core.context import Services
@@ -77,9 +77,3 @@ async def find_rooms_of_chats(services: Services, chats: Iterable[GroupStats]) -
     async with services.database.reading() as sql:
         rooms = await find_first_rooms(sql, chat_refs.values())
     return {group: rooms[ref] for group, ref in chat_refs.items() if ref in rooms}
-
-
-async def read_pending_at_telegram(services: Services) -> int | None:
-    """Count the updates that Telegram has not posted to the webhook yet. None without a webhook."""
-    count = await services.redis.get(redis_keys.PENDING_AT_TELEGRAM)
-    return None if count is None else int(count)

@@ -20,6 +20,7 @@ from engine.service.core.context import Services
 from tests.bot.cli.program import run
 from tests.bot.conftest import RunBot
 from tests.support.fake_telegram import FakeTelegram
+from tests.support.room import has_stopped
 from tests.support.waiting import wait_until
 
 REAL: Final = "4242:real"
@@ -104,16 +105,13 @@ async def test_running_bot_claims_an_emptied_redis_and_leaves_a_foreign_one(
     async def is_claimed() -> bool:
         return bool(await redis.exists(redis_keys.INSTALLATION))
 
-    async def has_stopped() -> bool:
-        return await redis.get(redis_keys.node_lease(1)) == b""
-
     async def lose_redis_twice() -> None:
         async with run_bot(redis_url=SecretStr("redis://valkey")):
             await wait_until(is_claimed, "the bot has started")
             await redis.delete(redis_keys.INSTALLATION)
             await wait_until(is_claimed, "the bot has claimed Redis again")
             await redis.set(redis_keys.INSTALLATION, '{"id": "other", "bot_ref": 777}')
-            await wait_until(has_stopped, "the bot has stopped")
+            await wait_until(lambda: has_stopped(redis, 1), "the bot has stopped")
 
     with pytest.raises(ProgramError, match="Redis of bot 777"):
         await lose_redis_twice()

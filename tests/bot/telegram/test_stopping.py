@@ -12,6 +12,7 @@ from engine.game.model import ChatLocation
 from engine.service.core.context import Services
 from tests.bot.conftest import RunBot, make_settings
 from tests.support.fake_telegram import Chat, FakeTelegram, Fault
+from tests.support.room import has_stopped
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
@@ -34,13 +35,10 @@ async def test_worker_exits_when_its_token_is_revoked(
 ) -> None:
     telegram.faults.append(Fault("sendMessage", status=401, description="Unauthorized"))
 
-    async def has_stopped() -> bool:
-        return await services.redis.get(redis_keys.node_lease(2)) == b""
-
     async def ask_for_help() -> None:
         async with run_bot():
             await group.send(group.owner, "/help")
-            await wait_until(has_stopped, "the worker has stopped")
+            await wait_until(lambda: has_stopped(services.redis, 2), "the worker has stopped")
 
     with pytest.raises(UnknownTokenError):
         await ask_for_help()

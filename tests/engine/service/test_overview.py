@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from engine import redis_keys
 from engine.game.operations import RoomFilter
 from engine.ids import JOB, UPDATE, RoomId
 from engine.lanes import Submission
@@ -15,19 +14,18 @@ from engine.service.core.updates import urgent_group_of_chat
 from engine.service.operators.overview import list_late_rooms, read_overview
 from engine.service.operators.status import RoomState, RoomStatus
 from engine.service.play.intake import GuessPayload
-from tests.support.room import Room, age_jobs, claim, queue_updates
+from tests.support.room import Room, age_jobs, claim, queue_updates, report_process
 
 pytestmark = [
     pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True),
     pytest.mark.usefixtures("processes"),
 ]
-NODE_LEASE = redis_keys.node_lease(500)
 
 
 @pytest.fixture
 async def processes(services: Services) -> None:
     """Count a bot and a worker as running. The tests claim jobs in their place."""
-    await services.redis.set(NODE_LEASE, "bot worker")
+    await report_process(services, "bot worker")
 
 
 async def start(services: Services, chat_ref: int, guesses: int = 0) -> RoomId:
@@ -48,7 +46,7 @@ async def test_state_says_why_guesses_wait(services: Services) -> None:
     assert (await read_first_room(services)).state is RoomState.WAITING
     await claim(services)
     assert (await read_first_room(services)).state is RoomState.AT_CEILING
-    await services.redis.set(NODE_LEASE, "bot")
+    await report_process(services, "bot")
     assert (await read_first_room(services)).state is RoomState.NO_WORKER
 
 
@@ -60,7 +58,7 @@ async def test_room_is_not_served_while_its_updates_wait(services: Services) -> 
     assert (await read_first_room(services)).state is RoomState.WAITING
     await services.updates.claim(1, 60_000, one_group=True)
     assert (await read_first_room(services)).state is RoomState.MANY_UPDATES
-    await services.redis.set(NODE_LEASE, "worker")
+    await report_process(services, "worker")
     assert (await read_first_room(services)).state is RoomState.NO_BOT
 
 

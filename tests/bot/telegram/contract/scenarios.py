@@ -204,12 +204,12 @@ async def privacy_mode_is_switched_off(case: Case) -> Count:
 
 async def alerts_are_set_up(case: Case) -> Count:
     operator_chat = case.telegram.private(case.telegram.user("Olga"))
-    settings = make_settings(case.telegram, operator_chat=operator_chat.id)
-    parts = serve._Parts()
+    is_set_up = False
     case.fail_next_call()
     with suppress(ProgramError):
-        await serve._add_alerts(parts, settings, case.shared.services, await case.start_bot())
-    return lambda: parts.alerts is not None
+        await serve._check_operator_chat(await case.start_bot(), operator_chat.id)
+        is_set_up = True
+    return lambda: is_set_up
 
 
 async def profile_is_published(case: Case) -> Count:

@@ -13,6 +13,7 @@ from pydantic import SecretStr
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
+from bot.monitoring.health import Health
 from bot.settings import Settings
 from bot.web.app import build_app
 from bot.web.console.access import Grant
@@ -33,7 +34,7 @@ def make_token(*, is_reader: bool = False, valid_s: int = 600) -> str:
 async def serve_console(services: Services) -> AsyncIterator[str]:
     """Serve the console as if behind a proxy that strips ``/game``. Yield its URL."""
     stop = asyncio.Event()
-    app = build_app(services, None, dict, console=Console(services, SETTINGS, stop))
+    app = build_app(Health(services, None, dict), console=Console(services, SETTINGS, stop))
 
     async def remove_path(scope: Scope, receive: Receive, send: Send) -> None:
         if scope["path"].startswith("/game/"):

@@ -1,0 +1,175 @@
+"""Each process writes one record to Redis every few seconds.
+
+The record leases the process's node number, and reports its roles, events and recent counts. The
+alerts, the metrics, the console and the operator's commands read the sum of all records.
+"""
+
+import json
+from collections import Counter, deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from engine import redis_keys
+from engine.ids import NODES
+from engine.lanes import RedisClient
+from engine.service.core.metrics import Metrics
+
+BEAT_S: Final = 5
+_MINUTE_MS: Final = 60_000
+_BEATS_PER_MINUTE: Final = 12
+_REJECTION_MINUTES: Final = 10
+_EVENT_MINUTES: Final = {"postponed": 2, "failed": 60}
+"""How long an update with this outcome stays recent. Other events stay recent for a minute."""
+_WRITE_IF_FULL: Final = """#!lua flags=allow-oom
+local command = ARGV[1]
+local key = KEYS[1]
+return redis.call(command, key, unpack(ARGV, 2))
+"""
+
+
+@dataclass(slots=True)
+class Record:
+    """What a process reports. Times are by the queue's clock.
+
+    Attributes:
+        roles: ``bot``, ``worker`` or both. Empty for a command, and once the process has stopped.
+        events: when each event stops being recent.
+        scored: the guesses of the last minute, by room.
+        rejections: counts by minute since 1970, and then by the label of a ``Rejection``.
+        pending_at_telegram: updates that Telegram has not posted yet. None without a webhook.
+        webhook_refusal: Telegram's reason for refusing the webhook.
+    """
+
+    roles: list[str]
+    written_ms: int = 0
+    events: dict[str, int] = field(default_factory=dict)
+    scored: dict[str, int] = field(default_factory=dict)
+    rejections: dict[str, dict[str, int]] = field(default_factory=dict)
+    pending_at_telegram: int | None = None
+    webhook_refusal: str | None = None
+
+
+class Heartbeat:
+    """Writes the record of this process. ``list_events`` returns the events that happen now."""
+
+    def __init__(self, redis: RedisClient, metrics: Metrics, roles: str) -> None:
+        self.record = Record(roles.split())
+        self.list_events: Callable[[], list[str]] = list
+        self._redis = redis
+        self._metrics = metrics
+        self._scored_by_beat: deque[Counter[str]] = deque(maxlen=_BEATS_PER_MINUTE)
+        self._reported_updates: Counter[str] = Counter()
+
+    async def lease_node(self, now_ms: int) -> int:
+        """Lease a node number for generating IDs. ``write`` renews the lease.
+
+        Numbers are assigned round-robin, so a stalled process's number is not reused soon.
+
+        Raises:
+            RuntimeError: all node numbers are leased.
+        """
+        if self.record.roles:
+            self.record.events["start"] = now_ms + _MINUTE_MS
+        for _ in range(NODES):
+            count = await write_even_if_full(self._redis, "INCR", redis_keys.NODE_COUNTER)
+            node = int(count) % NODES
+            if await self.write(node, now_ms, "NX"):
+                return node
+        raise RuntimeError(
+            f"all {NODES} node numbers are leased: stop some processes, or wait a minute"
+        )
+
+    async def write(self, node: int, now_ms: int, *options: str) -> bool:
+        """Update the record, and store it with these options of SET. Return whether it is stored.
+
+        A record outlives its process for as long as its events and rejections are recent.
+        """
+        record = self.record
+        record.written_ms = now_ms
+        self._add_events(now_ms)
+        self._add_scored()
+        self._add_rejections(now_ms)
+        minutes = _REJECTION_MINUTES if record.rejections else 1
+        expires_ms = max([now_ms + minutes * _MINUTE_MS, *record.events.values()])
+        text = json.dumps({name: getattr(record, name) for name in Record.__slots__})
+        key = redis_keys.heartbeat(node)
+        ttl_ms = expires_ms - now_ms
+        return bool(await write_even_if_full(self._redis, "SET", key, text, "PX", ttl_ms, *options))
+
+    def _add_events(self, now_ms: int) -> None:
+        events = self.list_events()
+        for outcome in _EVENT_MINUTES:
+            count = self._metrics.count_updates(outcome)
+            if count > self._reported_updates[outcome]:
+                events.append(outcome)
+            self._reported_updates[outcome] = count
+        for event in events:
+            self.record.events[event] = now_ms + _EVENT_MINUTES.get(event, 1) * _MINUTE_MS
+
+    def _add_scored(self) -> None:
+        self._scored_by_beat.append(self._metrics.scored_by_room.copy())
+        self._metrics.scored_by_room.clear()
+        scored: Counter[str] = Counter()
+        for counts in self._scored_by_beat:
+            scored.update(counts)
+        self.record.scored = scored
+
+    def _add_rejections(self, now_ms: int) -> None:
+        rejections = _keep_recent(self.record.rejections, now_ms)
+        for rejection, count in self._metrics.new_rejections.items():
+            counts = rejections.setdefault(str(now_ms // _MINUTE_MS), Counter())
+            counts[rejection.name.lower()] += count
+        self._metrics.new_rejections.clear()
+        self.record.rejections = rejections
+
+
+@dataclass(slots=True)
+class Processes:
+    """The sum of all records: running processes by role, and recent events and counts."""
+
+    roles: Counter[str] = field(default_factory=Counter)
+    events: set[str] = field(default_factory=set)
+    scored: Counter[str] = field(default_factory=Counter)
+    rejections: Counter[str] = field(default_factory=Counter)
+    pending_at_telegram: int | None = None
+    webhook_refusal: str | None = None
+
+    def add(self, record: Record, now_ms: int) -> None:
+        self.events |= {event for event, until_ms in record.events.items() if until_ms > now_ms}
+        for counts in _keep_recent(record.rejections, now_ms).values():
+            self.rejections.update(counts)
+        if now_ms - record.written_ms > _MINUTE_MS:  # the process has ended
+            return
+        self.roles.update(record.roles)
+        self.scored.update(record.scored)
+        if record.roles and record.pending_at_telegram is not None:
+            self.pending_at_telegram = record.pending_at_telegram
+        if record.roles and record.webhook_refusal is not None:
+            self.webhook_refusal = record.webhook_refusal
+
+
+def _keep_recent(by_minute: dict[str, dict[str, int]], now_ms: int) -> dict[str, dict[str, int]]:
+    expired = now_ms // _MINUTE_MS - _REJECTION_MINUTES
+    return {minute: counts for minute, counts in by_minute.items() if int(minute) > expired}
+
+
+async def read_records(redis: RedisClient) -> list[Record]:
+    texts: Any = await redis.mget([redis_keys.heartbeat(node) for node in range(NODES)])
+    return [Record(**json.loads(text)) for text in texts if text is not None]
+
+
+async def read_processes(redis: RedisClient, now_ms: int | None = None) -> Processes:
+    """Sum the records of all processes. ``now_ms`` defaults to the time of the server."""
+    if now_ms is None:
+        now_s, _ = await redis.time()
+        now_ms = now_s * 1_000
+    processes = Processes()
+    for record in await read_records(redis):
+        processes.add(record, now_ms)
+    return processes
+
+
+async def write_even_if_full(redis: RedisClient, command: str, key: str, *values: str | int) -> Any:
+    """Run a small write that a full Redis would refuse. Only a running process can drain it."""
+    return await redis.register_script(_WRITE_IF_FULL)([key], [command, *values])
