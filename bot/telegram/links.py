@@ -9,9 +9,9 @@ TODAY: Final = "today"
 """Opens the daily, as a command and as the parameter of /start."""
 
 
-def link_start(username: str, parameter: str) -> str:
-    """Return a link that sends ``/start PARAMETER`` in the private chat with the bot."""
-    return f"https://t.me/{username}?start={parameter}"
+def link_daily(bot_link: str) -> str:
+    """Return a link that opens the daily in the private chat with the bot."""
+    return f"{bot_link}?start={TODAY}"
 
 
 def miniapp_link(username: str, key: bytes, room: RoomId) -> str:

@@ -6,8 +6,8 @@ import os
 import sys
 import threading
 import webbrowser
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack
+from functools import partial
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -22,23 +22,14 @@ _PORT: Final = 8642
 
 async def offer_miniapp(services: Services, session: ChatSession, name: str) -> None:
     """Print the Mini App's URL and serve it until cancelled."""
-    async with _serve_miniapp(services, session, name) as address:
-        _open_browser(address)
-        await asyncio.Event().wait()
-
-
-@asynccontextmanager
-async def _serve_miniapp(services: Services, session: ChatSession, name: str) -> AsyncIterator[str]:
-    """Yield the Mini App's URL. Use the default port if it is free."""
-    account = account_of(name)
+    serve = partial(serve_local_miniapp, services, session.location, account_of(name))
     async with AsyncExitStack() as stack:
         try:
-            miniapp = serve_local_miniapp(services, session.location, account, _PORT)
-            address = await stack.enter_async_context(miniapp)
+            address = await stack.enter_async_context(serve(_PORT))
         except ProgramError:  # another game has the port
-            miniapp = serve_local_miniapp(services, session.location, account, port=0)
-            address = await stack.enter_async_context(miniapp)
-        yield address
+            address = await stack.enter_async_context(serve(port=0))
+        _open_browser(address)
+        await asyncio.Event().wait()
 
 
 def _open_browser(address: str) -> None:
