@@ -11,6 +11,7 @@ from engine.ids import JOB, UPDATE, RoomId
 from engine.lanes import Submission
 from engine.service.core.context import Services
 from engine.service.core.updates import urgent_group_of_chat
+from engine.service.operators import backlogs
 from engine.service.operators.overview import list_late_rooms, read_overview
 from engine.service.operators.status import RoomState, RoomStatus
 from engine.service.play.intake import GuessPayload
@@ -78,7 +79,9 @@ async def test_stuck_command_of_an_admin_is_shown(services: Services) -> None:
     await services.updates.enqueue_many([command])
     await services.updates.claim(1, 600_000)
     await age_jobs(services, "cm.updates", 40)
-    (room,) = await list_late_rooms(services, limit=1)
+    updates = await backlogs.read_update_stats(services, backlogs.ALL_GROUPS)
+    guesses = await backlogs.read_guess_stats(services, backlogs.ALL_GROUPS)
+    (room,) = await list_late_rooms(services, updates, guesses, limit=1)
     assert room.state is RoomState.STUCK
 
 
