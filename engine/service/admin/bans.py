@@ -8,6 +8,7 @@ from engine.game.model import Account, Ban, Room
 from engine.ids import ChatId
 from engine.service.core.context import Outcome, Services
 from engine.service.core.requests import Request, run_room_command
+from engine.service.core.work import UnitOfWork
 from engine.store.bans import (
     delete_ban,
     delete_ended_bans,
@@ -22,29 +23,28 @@ from engine.store.bans import (
 from engine.store.daily import delete_member
 from engine.store.players import find_player
 from engine.store.rooms import find_chat_id, lock_chat
-from engine.store.statements import Connection
 
 MAX_IGNORED: Final = 200
 """Per chat."""
 
 
 async def ignore(services: Services, request: Request, account: Account) -> Outcome | Refusal:
-    async def change(sql: Connection, room: Room, now_ms: int) -> Message:
-        refusal = await add_ignored(sql, room, account, now_ms)
+    async def change(work: UnitOfWork, room: Room) -> list[Message]:
+        refusal = await add_ignored(work, room, account)
         if refusal is not None:
-            return refusal
-        return AdminAction("player_ignored", account.name, account_ref=account.account_ref)
+            return [refusal]
+        return [AdminAction("player_ignored", account.name, account_ref=account.account_ref)]
 
     return await run_room_command(services, request, change, is_essential=True)
 
 
-async def add_ignored(sql: Connection, room: Room, account: Account, now_ms: int) -> Refusal | None:
+async def add_ignored(work: UnitOfWork, room: Room, account: Account) -> Refusal | None:
     """Ignore an account in all topics of a locked room's chat, and stop listing its dailies."""
-    await lock_chat(sql, room.chat)
-    if len(await list_ignored(sql, room.chat)) >= MAX_IGNORED:
+    await lock_chat(work.sql, room.chat)
+    if len(await list_ignored(work.sql, room.chat)) >= MAX_IGNORED:
         return Refusal(Reason.TOO_MANY_IGNORED, wanted=MAX_IGNORED)
-    await save_ignored(sql, room.chat, account, now_ms)
-    await delete_member(sql, room.chat_ref, account.account_ref)
+    await save_ignored(work.sql, room.chat, account, work.now_ms)
+    await delete_member(work.sql, room.chat_ref, account.account_ref)
     return None
 
 

@@ -17,10 +17,10 @@ from engine.service.admin.pause import (
     end_pause,
     read_pause,
     start_pause,
-    sync_other_topics,
 )
 from engine.service.core.context import Outcome, Services
 from engine.service.core.requests import OUTBOX_CAP, Request, run_room_command
+from engine.service.core.work import UnitOfWork
 from engine.store.bans import IgnoredPlayer, delete_ban, hash_account, list_ignored
 from engine.store.daily import read_player_zone
 from engine.store.digests import change_digest_time
@@ -28,7 +28,6 @@ from engine.store.players import find_player, save_player, update_player
 from engine.store.records import read_time_zone
 from engine.store.rooms import find_chat_settings, update_chat
 from engine.store.rounds import RoundPlayer, find_account_in_room, list_players_of_newest_round
-from engine.store.statements import Connection
 
 _MENU_CAP: Final = OUTBOX_CAP + 50
 """Above the usual cap: admins need the menu to stop members who have filled the outbox."""
@@ -85,8 +84,8 @@ async def read_settings(services: Services, room: Room, page: MenuPage) -> Setti
 
 
 async def show_menu(services: Services, request: Request, menu: SettingsMenu) -> Outcome | Refusal:
-    async def change(_sql: Connection, _room: Room, _now_ms: int) -> Message:
-        return menu
+    async def change(_work: UnitOfWork, _room: Room) -> list[Message]:
+        return [menu]
 
     return await run_room_command(services, request, change, cap=_MENU_CAP)
 
@@ -101,32 +100,27 @@ async def change_setting(
     stays_on_page = choice.setting in {Setting.IGNORE, Setting.UNIGNORE}
     menu = SettingsMenu(MenuPage(choice.setting if stays_on_page else None), menu_id)
 
-    async def change(sql: Connection, room: Room, _now_ms: int) -> Message | tuple[Message, ...]:
-        refusal = await _apply_choice(services, sql, request, room, choice)
+    async def change(work: UnitOfWork, room: Room) -> list[Message]:
+        refusal = await _apply_choice(work, request, room, choice)
         if refusal is not None and refusal.reason is not Reason.NOT_PAUSED:
-            return refusal
+            return [refusal]
         changes_board = choice.setting.is_pause or choice.setting is Setting.LANGUAGE
-        return (menu, BoardUpdate()) if changes_board else menu
+        return [menu, BoardUpdate()] if changes_board else [menu]
 
-    outcome = await run_room_command(services, request, change, is_essential=True, cap=_MENU_CAP)
-    if isinstance(outcome, Refusal):
-        return outcome
-    # Do this for duplicates too: the first attempt may have crashed after its commit.
-    if choice.setting.is_pause:
-        await sync_other_topics(services, request.location)
-    return outcome
+    return await run_room_command(services, request, change, is_essential=True, cap=_MENU_CAP)
 
 
 async def _apply_choice(
-    services: Services, sql: Connection, request: Request, room: Room, choice: Choice
+    work: UnitOfWork, request: Request, room: Room, choice: Choice
 ) -> Refusal | None:
+    sql = work.sql
+    now_ms = work.now_ms
     value = choice.value
-    now_ms = services.clock.now_ms()
     match choice.setting:
         case Setting.PAUSE | Setting.PAUSE_ALL:
-            return await _change_pause(services, sql, request, room, choice)
+            return await _change_pause(work, request, room, choice)
         case Setting.IGNORE:
-            return await _ignore_player(sql, room, PlayerId(value), now_ms)
+            return await _ignore_player(work, room, PlayerId(value))
         case Setting.UNIGNORE:
             await delete_ban(sql, room.chat, value, Ban.IGNORED)
         case Setting.LANGUAGE:
@@ -135,7 +129,7 @@ async def _apply_choice(
             await change_digest_time(
                 sql, room.chat, lambda time: replace(time, time_zone=value), now_ms
             )
-            await _update_player_if_private(services, sql, request, chosen_zone=value)
+            await _update_player_if_private(work, request, chosen_zone=value)
         case Setting.DIGEST:
             hour = None if value == OFF else int(value)
             await change_digest_time(sql, room.chat, lambda time: replace(time, hour=hour), now_ms)
@@ -148,36 +142,29 @@ async def _apply_choice(
     return None
 
 
-async def _update_player_if_private(
-    services: Services, sql: Connection, request: Request, **columns: str
-) -> None:
+async def _update_player_if_private(work: UnitOfWork, request: Request, **columns: str) -> None:
     if request.location.is_private and request.account is not None:
-        player = await save_player(sql, request.account, services.ids.mint)
-        await update_player(sql, player, **columns)
+        player = await save_player(work.sql, request.account, work.services.ids.mint)
+        await update_player(work.sql, player, **columns)
 
 
 async def _change_pause(
-    services: Services, sql: Connection, request: Request, room: Room, choice: Choice
+    work: UnitOfWork, request: Request, room: Room, choice: Choice
 ) -> Refusal | None:
-    now_ms = services.clock.now_ms()
     if choice.value == OFF:
-        return await end_pause(sql, room, now_ms)
+        return await end_pause(work, room)
     ends_ms = None
     if choice.value == HOUR:
-        ends_ms = now_ms + HOUR_MS
+        ends_ms = work.now_ms + HOUR_MS
     elif choice.value == MORNING:
-        time_zone = await read_time_zone(sql, room.id)
-        ends_ms = find_next_hour_ms(now_ms, MORNING_HOUR, time_zone)
-    is_forum_wide = choice.setting is Setting.PAUSE_ALL
-    return await start_pause(
-        services, sql, request, room, ends_ms=ends_ms, is_forum_wide=is_forum_wide
-    )
+        time_zone = await read_time_zone(work.sql, room.id)
+        ends_ms = find_next_hour_ms(work.now_ms, MORNING_HOUR, time_zone)
+    is_forum = choice.setting is Setting.PAUSE_ALL
+    return await start_pause(work, request, room, ends_ms, is_forum=is_forum)
 
 
-async def _ignore_player(
-    sql: Connection, room: Room, player: PlayerId, now_ms: int
-) -> Refusal | None:
-    account = await find_account_in_room(sql, room.id, player)
+async def _ignore_player(work: UnitOfWork, room: Room, player: PlayerId) -> Refusal | None:
+    account = await find_account_in_room(work.sql, room.id, player)
     if account is None:
         return Refusal(Reason.STALE_MENU)
-    return await add_ignored(sql, room, account, now_ms)
+    return await add_ignored(work, room, account)

@@ -10,6 +10,7 @@ from engine.game.messages import AdminAction, Reason, Refusal, RoundOver
 from engine.game.settings import HOUR, MORNING, OFF, ON, Setting
 from engine.service.admin.pause import end_due_pauses, end_pause
 from engine.service.core.context import Outcome, Services
+from engine.service.core.work import UnitOfWork
 from engine.service.operators.actions import set_room_pause
 from engine.service.play.miniapp_views import read_room_view
 from engine.service.play.rounds import end_due_rounds
@@ -73,7 +74,7 @@ async def test_queues_resume_after_a_crash_in_a_forums_resume(
     await empty.choose(Setting.PAUSE_ALL, ON)
     async with services.database.transaction() as sql:
         room = await lock_room_at(sql, empty.location, services.ids.mint)
-        await end_pause(sql, room, services.clock.now_ms())
+        await end_pause(UnitOfWork(services, sql), room)
     await empty.post("/resume")
     await end_due_pauses(services)
     assert await score_all(services) == 1
