@@ -11,7 +11,7 @@ from bot.telegram.inbound.senders import locate_message, read_language, to_accou
 from bot.telegram.toasts import Toast
 from bot.texts.render import Renderer
 from engine.game.days import DAY_MS
-from engine.game.messages import Reason, Refusal, SettingsMenu
+from engine.game.messages import Reason, RefusedError, SettingsMenu
 from engine.game.request_id import Press
 from engine.game.settings import OFF, Choice, MenuPage
 from engine.service.admin.access import check_admin
@@ -40,11 +40,9 @@ class MenuPresses:
         request = Request(location, to_account(query.from_user), request_id, language)
         # Estimate first: afterwards, the edit may already have used the chat's last call.
         wait_ms = await self._rate_limiter.estimate_menu_wait_ms(location)
-        outcome = await self._apply(request, menu, action)
+        await self._apply(request, menu, action)
         # Read it again: the press may have changed the language.
         renderer = Renderer(await read_language(self._services, query.from_user))
-        if isinstance(outcome, Refusal):
-            return Toast(renderer.render(outcome))
         sentences = []
         if isinstance(action, Choice):
             sentences.append(renderer.text(_choose_confirmation_key(action)))
@@ -55,15 +53,13 @@ class MenuPresses:
 
     async def _apply(
         self, request: Request, menu: MaybeInaccessibleMessage, action: MenuAction
-    ) -> Outcome | Refusal:
+    ) -> Outcome:
         ask_if_admin = partial(self._admins.ask_if_admin, request)
-        refusal = await check_admin(self._services, request, ask_if_admin)
-        if refusal is not None:
-            return refusal
+        await check_admin(self._services, request, ask_if_admin)
         age_ms = self._services.clock.now_ms() - menu.date.timestamp() * 1_000
         is_offered = action.setting is None or action.setting.is_offered_at(request.location)
         if age_ms > _MAX_AGE_MS or not is_offered:
-            return Refusal(Reason.STALE_MENU)
+            raise RefusedError(Reason.STALE_MENU)
         if isinstance(action, MenuPage):
             return await show_menu(self._services, request, SettingsMenu(action, menu.message_id))
         return await change_setting(self._services, request, action, menu.message_id)

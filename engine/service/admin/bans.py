@@ -3,7 +3,7 @@
 from typing import Final
 
 from engine import redis_keys
-from engine.game.messages import AdminAction, Message, Reason, Refusal
+from engine.game.messages import AdminAction, Message, Reason, RefusedError
 from engine.game.model import Account, Ban, Room
 from engine.ids import ChatId
 from engine.service.core.context import Outcome, Services
@@ -28,24 +28,21 @@ MAX_IGNORED: Final = 200
 """Per chat."""
 
 
-async def ignore(services: Services, request: Request, account: Account) -> Outcome | Refusal:
+async def ignore(services: Services, request: Request, account: Account) -> Outcome:
     async def change(work: UnitOfWork, room: Room) -> list[Message]:
-        refusal = await add_ignored(work, room, account)
-        if refusal is not None:
-            return [refusal]
+        await add_ignored(work, room, account)
         return [AdminAction("player_ignored", account.name, account_ref=account.account_ref)]
 
     return await run_room_command(services, request, change, is_essential=True)
 
 
-async def add_ignored(work: UnitOfWork, room: Room, account: Account) -> Refusal | None:
+async def add_ignored(work: UnitOfWork, room: Room, account: Account) -> None:
     """Ignore an account in all topics of a locked room's chat, and stop listing its dailies."""
     await lock_chat(work.sql, room.chat)
     if len(await list_ignored(work.sql, room.chat)) >= MAX_IGNORED:
-        return Refusal(Reason.TOO_MANY_IGNORED, wanted=MAX_IGNORED)
+        raise RefusedError(Reason.TOO_MANY_IGNORED, wanted=MAX_IGNORED)
     await save_ignored(work.sql, room.chat, account, work.now_ms)
     await delete_member(work.sql, room.chat_ref, account.account_ref)
-    return None
 
 
 async def record_mute(

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from engine.game.days import HOUR_MS, find_next_hour_ms
-from engine.game.messages import BoardUpdate, Message, Reason, Refusal, SettingsMenu
+from engine.game.messages import BoardUpdate, Message, Reason, RefusedError, SettingsMenu
 from engine.game.model import Ban, ChatLocation, Room
 from engine.game.settings import HOUR, MORNING, MORNING_HOUR, OFF, Choice, MenuPage, Setting
 from engine.ids import PlayerId
@@ -83,7 +83,7 @@ async def read_settings(services: Services, room: Room, page: MenuPage) -> Setti
     )
 
 
-async def show_menu(services: Services, request: Request, menu: SettingsMenu) -> Outcome | Refusal:
+async def show_menu(services: Services, request: Request, menu: SettingsMenu) -> Outcome:
     async def change(_work: UnitOfWork, _room: Room) -> list[Message]:
         return [menu]
 
@@ -92,7 +92,7 @@ async def show_menu(services: Services, request: Request, menu: SettingsMenu) ->
 
 async def change_setting(
     services: Services, request: Request, choice: Choice, menu_id: int | None = None
-) -> Outcome | Refusal:
+) -> Outcome:
     """Apply an admin's valid choice. Then edit the menu with message ID ``menu_id``, or send one.
 
     No notice is posted: the chat's few calls a minute are needed for the menu.
@@ -101,26 +101,22 @@ async def change_setting(
     menu = SettingsMenu(MenuPage(choice.setting if stays_on_page else None), menu_id)
 
     async def change(work: UnitOfWork, room: Room) -> list[Message]:
-        refusal = await _apply_choice(work, request, room, choice)
-        if refusal is not None and refusal.reason is not Reason.NOT_PAUSED:
-            return [refusal]
+        await _apply_choice(work, request, room, choice)
         changes_board = choice.setting.is_pause or choice.setting is Setting.LANGUAGE
         return [menu, BoardUpdate()] if changes_board else [menu]
 
     return await run_room_command(services, request, change, is_essential=True, cap=_MENU_CAP)
 
 
-async def _apply_choice(
-    work: UnitOfWork, request: Request, room: Room, choice: Choice
-) -> Refusal | None:
+async def _apply_choice(work: UnitOfWork, request: Request, room: Room, choice: Choice) -> None:
     sql = work.sql
     now_ms = work.now_ms
     value = choice.value
     match choice.setting:
         case Setting.PAUSE | Setting.PAUSE_ALL:
-            return await _change_pause(work, request, room, choice)
+            await _change_pause(work, request, room, choice)
         case Setting.IGNORE:
-            return await _ignore_player(work, room, PlayerId(value))
+            await _ignore_player(work, room, PlayerId(value))
         case Setting.UNIGNORE:
             await delete_ban(sql, room.chat, value, Ban.IGNORED)
         case Setting.LANGUAGE:
@@ -139,7 +135,6 @@ async def _apply_choice(
             await update_chat(sql, room.chat, only_admins_start=value != OFF)
         case Setting.TOPIC:
             await update_chat(sql, room.chat, only_thread=None if value == OFF else room.thread)
-    return None
 
 
 async def _update_player_if_private(work: UnitOfWork, request: Request, **columns: str) -> None:
@@ -148,11 +143,10 @@ async def _update_player_if_private(work: UnitOfWork, request: Request, **column
         await update_player(work.sql, player, **columns)
 
 
-async def _change_pause(
-    work: UnitOfWork, request: Request, room: Room, choice: Choice
-) -> Refusal | None:
+async def _change_pause(work: UnitOfWork, request: Request, room: Room, choice: Choice) -> None:
     if choice.value == OFF:
-        return await end_pause(work, room)
+        await end_pause(work, room)
+        return
     ends_ms = None
     if choice.value == HOUR:
         ends_ms = work.now_ms + HOUR_MS
@@ -160,11 +154,11 @@ async def _change_pause(
         time_zone = await read_time_zone(work.sql, room.id)
         ends_ms = find_next_hour_ms(work.now_ms, MORNING_HOUR, time_zone)
     is_forum = choice.setting is Setting.PAUSE_ALL
-    return await start_pause(work, request, room, ends_ms, is_forum=is_forum)
+    await start_pause(work, request, room, ends_ms, is_forum=is_forum)
 
 
-async def _ignore_player(work: UnitOfWork, room: Room, player: PlayerId) -> Refusal | None:
+async def _ignore_player(work: UnitOfWork, room: Room, player: PlayerId) -> None:
     account = await find_account_in_room(work.sql, room.id, player)
     if account is None:
-        return Refusal(Reason.STALE_MENU)
-    return await add_ignored(work, room, account)
+        raise RefusedError(Reason.STALE_MENU)
+    await add_ignored(work, room, account)

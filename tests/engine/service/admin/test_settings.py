@@ -27,7 +27,7 @@ from engine.store.daily import read_player_zone
 from engine.store.rounds import find_round
 from tests.engine.service.daily.playing import play_from, private_chat
 from tests.engine.service.test_privacy import press_delete
-from tests.support.room import ANA, BEN, MIRA, Room, score_all, unsent
+from tests.support.room import ANA, BEN, MIRA, Room, or_refusal, score_all, unsent
 
 
 async def read_view(room: Room) -> SettingsView:
@@ -38,7 +38,9 @@ async def read_view(room: Room) -> SettingsView:
 async def tap_guess(room: Room, account: Account) -> Outcome | Reason:
     round_ = await room.round()
     intake = GuessIntake(room.services)
-    outcome = await intake.submit_codes(room.press(account), round_.id, round_.secret[::-1])
+    outcome = await or_refusal(
+        intake.submit_codes(room.press(account), round_.id, round_.secret[::-1])
+    )
     return outcome.reason if isinstance(outcome, Refusal) else outcome
 
 
@@ -106,7 +108,7 @@ async def test_no_command_of_an_ignored_player_gets_an_answer(room: Room) -> Non
     for command in COMMANDS:
         for location in (room, new_topic):
             await location.post(f"/{command.name}@codemojex_bot", BEN, is_admin=False)
-    seal = await explain_seal(room.services, room.press(BEN), await room.round())
+    seal = await or_refusal(explain_seal(room.services, room.press(BEN), await room.round()))
     assert seal == Refusal(Reason.IGNORED)
     assert await unsent(room.services) == before
 
@@ -118,7 +120,7 @@ async def test_starter_who_never_guesses_can_be_ignored_until_the_next_round(roo
     (listed,) = (await read_view(room)).players
     assert listed.account == BEN
     assert await room.choose(Setting.IGNORE, listed.player) is Outcome.ACCEPTED
-    assert await room.post("/newgame", BEN) is Outcome.REFUSED
+    assert await room.post("/newgame", BEN) is Outcome.IGNORED
     await room.post("/newgame")
     async with room.services.database.reading() as sql:
         forgotten = await find_round(sql, previous.id)
