@@ -6,7 +6,6 @@ from typing import Annotated, Final
 from bot.cli.servers import ROOM_ARGUMENT, AsJson, parse_room, print_result, run_on_servers
 from bot.texts.operators import format_time, format_values
 from engine.game.operations import HistoryEntry
-from engine.service.core.context import Services
 from engine.service.operators.status import read_history
 
 _MAX_ROWS: Final = 100
@@ -16,11 +15,7 @@ def history(room: Annotated[str | None, ROOM_ARGUMENT] = None, *, as_json: AsJso
     """Show the last 100 actions of operators, in all rooms or in one room."""
     if room is not None:
         parse_room(room)
-
-    async def read(services: Services) -> list[HistoryEntry]:
-        return await read_history(services, _MAX_ROWS, room)
-
-    entries = run_on_servers(read)
+    entries = run_on_servers(lambda services: read_history(services, _MAX_ROWS, room))
     entries.reverse()
     data = [asdict(entry) for entry in entries]
     lines = [_format_entry(entry) for entry in entries]

@@ -37,7 +37,8 @@ async def find_targets(services: Services, query: ActionQuery) -> list[Target]:
         HTTPException: 404 if no room matches, 400 if more than ``MAX_ROOMS`` do.
     """
     if query.verb in {Verb.REDRIVE, Verb.DELETE_DEAD}:
-        counts = await _count_dead_by_room(services, query)
+        dead = await read_dead_by_room(services)
+        counts = {room: len(jobs) for room, jobs in dead.items() if query.room in {None, room}}
     else:
         counts = await _count_waiting_by_room(services, query)
     if not counts:
@@ -49,15 +50,6 @@ async def find_targets(services: Services, query: ActionQuery) -> list[Target]:
     rooms = await read_rooms(services, counts)
     titles = {room.id: room.title for room in rooms.values()}
     return [Target(room, titles.get(room), count) for room, count in counts.items()]
-
-
-async def _count_dead_by_room(services: Services, query: ActionQuery) -> dict[RoomId, int]:
-    dead = await read_dead_by_room(services)
-    counts = {}
-    for room, jobs in dead.items():
-        if query.room is None or query.room == room:
-            counts[room] = len(jobs)
-    return counts
 
 
 async def _count_waiting_by_room(services: Services, query: ActionQuery) -> dict[RoomId, int]:
