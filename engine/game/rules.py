@@ -98,6 +98,7 @@ def is_probe(guess: Sequence[str]) -> bool:
 class Draw:
     """A round's random values: emoji codes, and a nonce of 32 hex digits."""
 
+    theme: Theme
     keyboard: tuple[str, ...]
     secret: tuple[str, ...] = field(repr=False)
     nonce: str = field(repr=False)
@@ -109,7 +110,8 @@ class Draw:
 
 def draw(theme: Theme, size: Size, rng: random.Random) -> Draw:
     keyboard = tuple(rng.sample(theme.codes, size.emoji))
-    return Draw(keyboard, tuple(rng.sample(keyboard, size.places)), f"{rng.getrandbits(128):032x}")
+    secret = tuple(rng.sample(keyboard, size.places))
+    return Draw(theme, keyboard, secret, f"{rng.getrandbits(128):032x}")
 
 
 def compute_commitment(secret: Sequence[str], nonce: str) -> str:

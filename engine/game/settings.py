@@ -61,11 +61,3 @@ class Choice:
 
     setting: Setting
     value: str
-
-
-@dataclass(frozen=True, slots=True)
-class DigestTime:
-    """A chat's local digest hour (None: digests are off) and its time zone."""
-
-    hour: int | None
-    time_zone: str

@@ -4,9 +4,9 @@ from dataclasses import asdict
 
 from sqlalchemy import delete, select
 
-from engine.game.model import LIMITS, Limits
+from engine.game.model import Limits
 from engine.ids import RoomId
-from engine.store.statements import Connection, Insert, insert_new, insert_rows
+from engine.store.statements import Connection, insert_new, insert_rows, replace_conflicts
 from engine.store.tables import global_pause, plans, rooms
 
 
@@ -16,12 +16,7 @@ async def get_plans(sql: Connection) -> dict[str, Limits]:
 
 
 async def save_plan(sql: Connection, name: str, limits: Limits) -> None:
-    await insert_rows(sql, plans, [{"name": name, **asdict(limits)}], _replace_limits)
-
-
-def _replace_limits(insertion: Insert) -> Insert:
-    limits = {name: insertion.excluded[name] for name in LIMITS}
-    return insertion.on_conflict_do_update(index_elements=["name"], set_=limits)
+    await insert_rows(sql, plans, [{"name": name, **asdict(limits)}], replace_conflicts)
 
 
 async def find_room_ids_on_plan(sql: Connection, name: str) -> list[RoomId]:

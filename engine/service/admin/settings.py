@@ -3,7 +3,7 @@
 Each change writes only its own column, so two admins don't overwrite each other.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from engine.game.days import HOUR_MS, find_next_hour_ms
@@ -24,7 +24,7 @@ from engine.service.core.work import UnitOfWork
 from engine.store.bans import IgnoredPlayer, delete_ban, hash_account, list_ignored
 from engine.store.daily import read_player_zone
 from engine.store.digests import change_digest_time
-from engine.store.players import find_player, save_player, update_player
+from engine.store.players import find_player, save_chosen_zone, save_player
 from engine.store.records import read_time_zone
 from engine.store.rooms import find_chat_settings, update_chat
 from engine.store.rounds import RoundPlayer, find_account_in_room, list_players_of_newest_round
@@ -110,7 +110,6 @@ async def change_setting(
 
 async def _apply_choice(work: UnitOfWork, request: Request, room: Room, choice: Choice) -> None:
     sql = work.sql
-    now_ms = work.now_ms
     value = choice.value
     match choice.setting:
         case Setting.PAUSE | Setting.PAUSE_ALL:
@@ -122,13 +121,10 @@ async def _apply_choice(work: UnitOfWork, request: Request, room: Room, choice: 
         case Setting.LANGUAGE:
             await update_chat(sql, room.chat, language=value, is_language_chosen=room.is_private)
         case Setting.ZONE:
-            await change_digest_time(
-                sql, room.chat, lambda time: replace(time, time_zone=value), now_ms
-            )
-            await _update_player_if_private(work, request, chosen_zone=value)
+            await _change_zone(work, request, room, value)
         case Setting.DIGEST:
             hour = None if value == OFF else int(value)
-            await change_digest_time(sql, room.chat, lambda time: replace(time, hour=hour), now_ms)
+            await change_digest_time(sql, room.chat, work.now_ms, digest_hour=hour)
         case Setting.SIZE:
             await update_chat(sql, room.chat, default_size=None if value == OFF else value)
         case Setting.STARTERS:
@@ -137,10 +133,11 @@ async def _apply_choice(work: UnitOfWork, request: Request, room: Room, choice: 
             await update_chat(sql, room.chat, only_thread=None if value == OFF else room.thread)
 
 
-async def _update_player_if_private(work: UnitOfWork, request: Request, **columns: str) -> None:
-    if request.location.is_private and request.account is not None:
+async def _change_zone(work: UnitOfWork, request: Request, room: Room, time_zone: str) -> None:
+    await change_digest_time(work.sql, room.chat, work.now_ms, time_zone=time_zone)
+    if room.is_private and request.account is not None:
         player = await save_player(work.sql, request.account, work.services.ids.mint)
-        await update_player(work.sql, player, **columns)
+        await save_chosen_zone(work.sql, player, time_zone)
 
 
 async def _change_pause(work: UnitOfWork, request: Request, room: Room, choice: Choice) -> None:

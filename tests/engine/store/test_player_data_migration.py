@@ -1,4 +1,4 @@
-"""The upgrade of the languages and departures of version 0.1."""
+"""The upgrade of the languages, departures and wins of version 0.1."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ from sqlalchemy import text
 
 from bot.runtime.startup import open_services
 from bot.settings import load_settings
-from engine.ids import ChatId
+from engine.ids import ChatId, PlayerId, RoomId
 from engine.service.admin.bans import read_departure_ms
 from engine.service.admin.languages import read_chosen_languages
 from engine.store.database import Database
+from engine.store.records import read_wins
 from migrations.redis_data import upgrade_redis_data
 from migrations.run import _config, open_transaction
 
@@ -21,11 +22,15 @@ INSERT INTO chats (id, chat_ref, is_private, title, is_unreachable, language) VA
     ('CHT00000000002', 2, true, '', false, 'es'),
     ('CHT00000000003', -1001, false, '', false, 'ar');
 INSERT INTO players (id, account_ref, name, language)
-VALUES ('PLR00000000001', 1, 'Ana', 'ru'), ('PLR00000000002', 2, 'Ben', NULL)
+VALUES ('PLR00000000001', 1, 'Ana', 'ru'), ('PLR00000000002', 2, 'Ben', NULL);
+INSERT INTO rooms (id, chat, thread, paused_by_chat, paused_by_operator, board_sent_ms)
+VALUES ('ROM00000000003', 'CHT00000000003', 0, false, false, 0);
+INSERT INTO player_records (player, room, played, won, in_a_row)
+VALUES ('PLR00000000001', 'ROM00000000003', 9, 7, 0)
 """
 
 
-async def test_chosen_languages_and_departures_survive(redis_url: str, database_url: str) -> None:
+async def test_languages_departures_and_wins_survive(redis_url: str, database_url: str) -> None:
     database = Database(database_url)
     async with open_transaction(database) as old:
         await old.run_sync(lambda sql: command.upgrade(_config(sql), "20261228_installation"))
@@ -43,3 +48,5 @@ async def test_chosen_languages_and_departures_survive(redis_url: str, database_
         assert await read_chosen_languages(services, [1, 2]) == ["ru", None]
         assert await read_departure_ms(services, _GROUP, 2) == 5_000
         assert not await redis.exists(*old_keys)
+        async with services.database.reading() as sql:
+            assert await read_wins(sql, RoomId("ROM00000000003"), PlayerId("PLR00000000001")) == 7

@@ -147,6 +147,6 @@ async def add_past_dailies(services: Services, *guess_counts: int) -> None:
         for days_ago, count in enumerate(reversed(guess_counts), start=1):
             theme = THEMES["fruits"]
             day = today - days_ago
-            await add_code(sql, day, theme, draw(theme, DAILY, random.Random()))
+            await add_code(sql, day, draw(theme, DAILY, random.Random()))
             if count:
                 await add_result(sql, DailyResult(ana, day, is_solved=True, guess_count=count), 0)

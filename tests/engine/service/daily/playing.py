@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 from datetime import date, datetime, time, timedelta
 from zoneinfo import ZoneInfo
 
 from engine.game.model import Account
-from engine.game.settings import DigestTime
 from engine.service.core.context import Services
 from engine.service.core.directory import register_player, register_room
 from engine.service.daily.digests import write_digest
@@ -53,15 +51,11 @@ async def move_player(services: Services, account: Account, time_zone: str) -> N
 
 
 async def change_digest(group: Room, **changes: str | int | None) -> None:
-    """Change fields of the group's ``DigestTime``."""
+    """Change the group's ``time_zone`` or ``digest_hour``."""
     services = group.services
     room = await register_room(services, group.location)
-
-    def change(old: DigestTime) -> DigestTime:
-        return replace(old, **changes)  # type: ignore[arg-type] # the tests name valid fields
-
     async with services.database.transaction() as sql:
-        await change_digest_time(sql, room.chat, change, services.clock.now_ms())
+        await change_digest_time(sql, room.chat, services.clock.now_ms(), **changes)
 
 
 async def play(services: Services, account: Account, wrong_guesses: int = 0) -> None:
