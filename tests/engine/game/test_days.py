@@ -4,7 +4,18 @@ from datetime import UTC, datetime
 
 import pytest
 
-from engine.game.days import DAY_MS, day_of, find_next_hour_ms, local_day_of
+from engine.game.days import (
+    DAY_MS,
+    code_number_of,
+    day_of,
+    find_closing_ms,
+    find_deadline_ms,
+    find_next_hour_ms,
+    local_day_of,
+    local_week_of,
+    render_clock,
+    render_clock_at_offset,
+)
 
 
 def _read_ms(text: str) -> int:
@@ -27,9 +38,29 @@ def test_each_day_has_each_hour_once(time_zone: str, hour: int, first: str, chan
     days = [local_day_of(time_ms, time_zone) for time_ms in begins_ms]
     assert days == list(range(days[0], days[0] + 5))
     assert _read_ms(changes) in begins_ms
+    assert find_next_hour_ms(begins_ms[0], hour, time_zone) == begins_ms[0]
 
 
 def test_day_depends_on_the_time_zone() -> None:
     noon_ms = 20_000 * DAY_MS + DAY_MS // 2
     assert day_of(noon_ms) == 20_000
     assert local_day_of(noon_ms, "Pacific/Kiritimati") == 20_001
+
+
+def test_first_code_ends_an_hour_after_local_midnight_and_closes_at_13_utc() -> None:
+    day = day_of(_read_ms("2026-12-21 23:59"))
+    assert code_number_of(day) == 1
+    assert find_deadline_ms(day, "Europe/Madrid") == _read_ms("2026-12-22 00:00")
+    assert find_closing_ms(day) == _read_ms("2026-12-22 13:00")
+
+
+def test_week_begins_on_local_monday() -> None:
+    times = ["2026-12-20 22:59", "2026-12-20 23:00", "2026-12-27 22:59", "2026-12-27 23:00"]
+    weeks = [local_week_of(_read_ms(time), "Europe/Madrid") for time in times]
+    assert weeks == [2_972, 2_973, 2_973, 2_974]
+
+
+def test_clock_shows_the_local_time() -> None:
+    time_ms = _read_ms("2026-12-21 02:35")
+    assert render_clock(time_ms, "Asia/Kolkata") == "8:05"
+    assert render_clock_at_offset(time_ms, -180) == "23:35"

@@ -1,15 +1,19 @@
 from __future__ import annotations
 
 import random
+import re
 
 import pytest
 
 from engine.game.rules import (
+    DAILY,
     SIZES,
     Size,
     compute_commitment,
     count_points,
     draw,
+    find_size,
+    is_probe,
     next_size,
     percent,
 )
@@ -58,7 +62,25 @@ def test_secret_has_distinct_emoji_from_its_keyboard(size: Size) -> None:
     assert set(drawn.secret) <= set(drawn.keyboard)
     assert draw(THEMES["fruits"], size, random.Random(7)) == drawn
     assert drawn.secret[0] not in repr(drawn).replace(str(drawn.keyboard), "")
+    assert re.fullmatch("[0-9a-f]{32}", drawn.nonce)
+    assert drawn.nonce not in repr(drawn)
+    assert drawn.commitment == compute_commitment(drawn.secret, drawn.nonce)
 
 
 def test_after_a_crack_the_next_size_is_one_up() -> None:
     assert [next_size(size).name for size in SIZES.values()] == ["normal", "classic", "classic"]
+
+
+def test_sizes_are_those_that_players_are_told() -> None:
+    sizes = [find_size(4), find_size(5), find_size(6), DAILY]
+    assert [(size.emoji, size.par, size.max_guesses, size.full_score) for size in sizes] == [
+        (8, 4, None, 400),
+        (12, 6, None, 500),
+        (16, 7, None, 600),
+        (10, 4, 6, 500),
+    ]
+
+
+def test_guess_that_repeats_an_emoji_is_a_probe() -> None:
+    assert is_probe("abca")
+    assert not is_probe("abcd")

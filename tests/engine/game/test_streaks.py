@@ -15,6 +15,7 @@ from engine.game.streaks import Streaks, measure_streaks
         ("xxx-xx", 5, 5),
         ("xxx--.", 0, 3),
         ("xxx-xxx-x", 1, 6),  # twice in a week
+        ("xxx-xxxxx-x", 1, 8),  # on the first and the last of seven days
         ("xxx-xxxxxx-x", 10, 10),  # once in each of two weeks
         ("xxxxxx-" * 5, 30, 30),  # never on Sundays
         ("xx--xx-xx", 4, 4),  # a new streak may miss a day again
