@@ -31,12 +31,13 @@ def pytest_exception_interact(node: pytest.Item | pytest.Collector) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call() -> Generator[None, None, None]:
     """Kill the processes that a failed test has started. Fixtures stop their own."""
-    earlier = set(psutil.Process().children())
+    earlier = set(psutil.pids())  # much faster than listing our children
     try:
         yield
     except BaseException:
-        for child in set(psutil.Process().children()) - earlier:
-            _kill_tree(child)
+        for child in psutil.Process().children():
+            if child.pid not in earlier:
+                _kill_tree(child)
         raise
 
 

@@ -8,7 +8,6 @@ import time
 from pathlib import Path
 from subprocess import Popen
 
-import httpx
 import pytest
 
 from bot.web.console.access import Grant
@@ -16,6 +15,7 @@ from engine.service.core.context import Services
 from tests.bot.cli import program
 from tests.bot.conftest import RunBot
 from tests.bot.web.console.client import SETTINGS, make_token, serve_console
+from tests.support.http import open_http
 from tests.support.waiting import TIMEOUT_S, wait_until
 
 
@@ -31,7 +31,7 @@ async def test_polling_bot_serves_the_console_and_open_streams_do_not_delay_shut
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     address = f"http://127.0.0.1:{port}/console/"
-    async with httpx.AsyncClient(base_url=address) as client:
+    async with open_http(base_url=address) as client:
         async with run_bot(listen=f"127.0.0.1:{port}") as settings:
             environment = {"TELEGRAM_TOKEN": settings.token, "CODEMOJEX_LISTEN": f"0.0.0.0:{port}"}
             done = await program.run(program_server, tmp_path, environment, "console")
@@ -73,7 +73,7 @@ async def test_revoke_ends_links_sessions_and_streams_but_not_later_links(
 ) -> None:
     environment = {"REDIS_URL": redis_url, "DATABASE_URL": migrated_database_url}
     leaked = {"authorization": f"Bearer {make_token()}"}
-    async with serve_console(services) as address, httpx.AsyncClient(base_url=address) as client:
+    async with serve_console(services) as address, open_http(base_url=address) as client:
         await client.get("session", headers=leaked)
         async with client.stream("GET", "rooms-stream") as stream:
             assert stream.status_code == 200

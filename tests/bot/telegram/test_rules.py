@@ -12,7 +12,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, replace
 from typing import Any, Final, Literal, NamedTuple
 
-import httpx
 import pytest
 from redis.asyncio import Redis
 from sqlalchemy import select
@@ -28,6 +27,7 @@ from tests.bot.telegram.guessing import are_updates_handled, open_database, open
 from tests.bot.telegram.test_mini_app import launch_data
 from tests.support.fake_telegram import Chat, FakeTelegram, Message, User
 from tests.support.fake_telegram.chats import Member, Status
+from tests.support.http import open_http
 from tests.support.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
@@ -111,7 +111,7 @@ async def by_mini_app(scene: Scene, action: Action) -> str:
         path = "guess"
         body |= {"round": round_.id, "guess": round_.secret}
     headers = {"authorization": f"tma {launch_data(scene.chat.telegram, scene.player)}"}
-    async with httpx.AsyncClient(base_url=scene.bot.public_url or "", headers=headers) as http:
+    async with open_http(base_url=scene.bot.public_url or "", headers=headers) as http:
         answer = await http.post(f"page/{path}", params={"start": start}, json=body)
     return str(answer.json().get("text", ""))
 

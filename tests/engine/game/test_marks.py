@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from itertools import permutations
+from itertools import product
 from statistics import median
 
 from engine.game.rules import DAILY, Mark, draw, mark_places
@@ -29,16 +29,19 @@ def play_casually(keyboard: tuple[str, ...], secret: tuple[str, ...], rng: rando
         kept = [code for code in guess if row[code] is not Mark.ABSENT]
         others = [code for code in usable if code not in kept]
         chosen = kept + rng.sample(others, DAILY.places - len(kept))
-        guess = rng.choice(
-            [order for order in permutations(chosen) if keeps_only_greens(order, row)]
-        )
+        guess = rng.choice(list_orders(chosen, row))
         tried.add(guess)
     return len(tried)
 
 
-def keeps_only_greens(order: tuple[str, ...], row: dict[str, Mark]) -> bool:
-    pairs = zip(order, row.items(), strict=True)
-    return all((new == old) == (mark is Mark.IN_PLACE) for new, (old, mark) in pairs)
+def list_orders(chosen: list[str], row: dict[str, Mark]) -> list[tuple[str, ...]]:
+    """List the orders that keep the green places of a row, and change all others."""
+    orders: list[tuple[str, ...]] = [()]
+    movable = [code for code in chosen if row.get(code) is not Mark.IN_PLACE]
+    for old, mark in row.items():
+        fitting = [old] if mark is Mark.IN_PLACE else [code for code in movable if code != old]
+        orders = [(*order, new) for order, new in product(orders, fitting) if new not in order]
+    return orders
 
 
 def test_casual_player_solves_most_dailies() -> None:

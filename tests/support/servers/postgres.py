@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 import os
 import shutil
@@ -10,9 +11,12 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, Self
+
+import asyncpg
 
 from tests.support.servers.tools import provide_postgres
 
@@ -93,7 +97,7 @@ class PostgresServer:
             if self.pid is None:
                 # The first attempts fail while processes of a killed server use its shared memory.
                 self._launch()
-            time.sleep(0.005)
+            time.sleep(0.05)
 
     def _is_answering(self) -> bool:
         if self.pid is None:
@@ -123,10 +127,10 @@ class PostgresServer:
         self._process.kill()
         self._process.wait()
 
-    def create_database(self, template: str = "template1") -> str:
-        """Copy ``template``, and return the new database's name."""
+    def create_database(self) -> str:
+        """Return the name of a new, empty database."""
         name = f"test_{next(self._numbers)}"
-        self.execute(f"CREATE DATABASE {name} TEMPLATE {template} STRATEGY file_copy")
+        self.execute(f"CREATE DATABASE {name} STRATEGY file_copy")
         return name
 
     def drop_database(self, name: str) -> None:
@@ -149,6 +153,34 @@ class PostgresServer:
             statement,
             database,
         )
+
+
+class Databases:
+    """Gives each test a new database. Use it while no event loop runs.
+
+    It keeps one connection open, because starting ``psql`` takes longer than copying a database.
+    """
+
+    def __init__(self, server: PostgresServer) -> None:
+        self._server = server
+        self._numbers = itertools.count(1)
+        self._loop = asyncio.new_event_loop()
+        self._connection = self._loop.run_until_complete(asyncpg.connect(server.url("postgres")))
+
+    @contextmanager
+    def copy(self, template: str) -> Iterator[str]:
+        """Yield the URL of a copy of ``template``, and then delete it with its connections."""
+        name = f"copy_{next(self._numbers)}"
+        self._execute(f"CREATE DATABASE {name} TEMPLATE {template} STRATEGY file_copy")
+        yield self._server.url(name)
+        self._execute(f"DROP DATABASE {name} WITH (FORCE)")
+
+    def close(self) -> None:
+        self._loop.run_until_complete(self._connection.close())
+        self._loop.close()
+
+    def _execute(self, statement: str) -> None:
+        self._loop.run_until_complete(self._connection.execute(statement))
 
 
 def drop_privileges(home: Path) -> list[str]:

@@ -12,7 +12,6 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-import httpx
 from pydantic import SecretStr
 from sqlalchemy import select
 
@@ -20,6 +19,7 @@ from bot.settings import Settings, load_settings
 from engine.store.tables import guesses
 from tests.bot.telegram.guessing import open_database, read_round, start_round
 from tests.support.fake_telegram import FakeTelegram
+from tests.support.http import open_http
 from tests.support.installation import PORT, Installation
 from tests.support.waiting import wait_until
 
@@ -54,7 +54,7 @@ async def open_drill(
 
 
 async def _is_ready() -> bool:
-    async with httpx.AsyncClient(trust_env=False) as client:
+    async with open_http(trust_env=False) as client:
         response = await client.get(f"http://127.0.0.1:{PORT}/health/ready")
     return response.is_success
 

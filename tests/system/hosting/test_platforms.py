@@ -11,6 +11,7 @@ from bot.errors import ProgramError
 from bot.settings import load_settings
 from engine import redis_keys
 from tests.bot.conftest import RunBot
+from tests.support.http import open_http
 from tests.support.servers.cluster import find_free_ports
 from tests.support.waiting import wait_until
 
@@ -53,6 +54,6 @@ async def test_new_process_is_ready_while_the_old_one_still_polls(
 
     async with (
         run_bot(listen=f"127.0.0.1:{port}", redis_url=SecretStr(redis_url)),
-        httpx.AsyncClient() as http,
+        open_http() as http,
     ):
         await wait_until(is_ready, "the new process is ready", poll_ms=50)

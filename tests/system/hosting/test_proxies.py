@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 
-import httpx
 import pytest
 from pydantic import SecretStr
 
@@ -16,6 +15,7 @@ from tests.bot.conftest import RunBot
 from tests.bot.telegram.guessing import start_round
 from tests.bot.telegram.test_mini_app import launch_data, read_link
 from tests.support.fake_telegram import Chat, FakeTelegram, User
+from tests.support.http import open_http
 from tests.support.servers.cluster import find_free_ports
 from tests.support.servers.hosting import run_microsocks, run_nginx
 
@@ -53,7 +53,7 @@ async def test_webhook_and_event_stream_work_below_a_path_of_nginx(
         public_url = f"http://127.0.0.1:{port}/game"
         async with (
             run_bot(listen=listen, public_url=public_url) as bot,
-            httpx.AsyncClient(base_url=public_url) as http,
+            open_http(base_url=public_url) as http,
         ):
             await start_round(bot, group, ana)
             assert (await http.get("/console/enter")).status_code == 200

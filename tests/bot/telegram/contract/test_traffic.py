@@ -11,7 +11,6 @@ from dataclasses import asdict
 from itertools import chain
 from typing import Any, Final
 
-import httpx
 import pytest
 from redis.asyncio import Redis
 
@@ -45,6 +44,7 @@ from tests.support.fake_telegram import (
     User,
 )
 from tests.support.fake_telegram.text import Json
+from tests.support.http import open_http
 from tests.support.waiting import wait_until
 
 _BUTTON: Final = {"text": "a", "callback_data": "a", "colour": "red"}
@@ -117,7 +117,7 @@ async def play_daily(telegram: FakeTelegram, bot: Settings, ben: User) -> None:
     await private.wait_for("with your first guess!")
     if bot.public_url:
         headers = {"authorization": f"tma {launch_data(telegram, ben)}"}
-        async with httpx.AsyncClient(base_url=bot.public_url, headers=headers) as http:
+        async with open_http(base_url=bot.public_url, headers=headers) as http:
             share = await MiniAppClient(http).post("daily/message")
         assert share.json()["id"]
     await private.send(ben, "/deleteme")

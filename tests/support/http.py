@@ -1,0 +1,10 @@
+"""An HTTP client that is cheap to create."""
+
+import ssl
+from functools import partial
+from typing import Final
+
+import httpx
+
+open_http: Final = partial(httpx.AsyncClient, verify=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+"""It trusts no certificate. Our servers speak plain HTTP, and loading certificates takes 0.1 s."""
