@@ -25,6 +25,7 @@ from tests.support.waiting import wait_until
 
 REAL: Final = "4242:real"
 OTHER: Final = "777:other"
+FOREIGN: Final = b'{"id": "other", "bot_ref": 777}'
 
 on_sqlite = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 
@@ -51,8 +52,19 @@ async def test_redis_is_refused_with_another_database(
     redis_url: str, migrated_database_url: str, tmp_path: Path, token: str, error: str
 ) -> None:
     await start(REAL, redis_url, migrated_database_url)
-    with pytest.raises(ProgramError, match=error):
+    with pytest.raises(ProgramError, match=error) as refused:
         await start(token, redis_url, f"sqlite:///{tmp_path}/other.sqlite")
+    assert refused.value.exit_code == 2
+
+
+@on_sqlite
+async def test_redis_that_another_bot_takes_during_the_start_claims_no_database(
+    services: Services, redis: Redis
+) -> None:
+    await redis.set(redis_keys.INSTALLATION, FOREIGN)
+    with pytest.raises(ProgramError, match="Redis of bot 777"):
+        await claim_servers(build_settings(REAL), services, 4242)
+    assert await read_installation(services.database) is None
 
 
 async def test_database_is_refused_for_another_bot_but_not_for_a_new_token_or_an_empty_redis(
@@ -110,8 +122,9 @@ async def test_running_bot_claims_an_emptied_redis_and_leaves_a_foreign_one(
             await wait_until(is_claimed, "the bot has started")
             await redis.delete(redis_keys.INSTALLATION)
             await wait_until(is_claimed, "the bot has claimed Redis again")
-            await redis.set(redis_keys.INSTALLATION, '{"id": "other", "bot_ref": 777}')
+            await redis.set(redis_keys.INSTALLATION, FOREIGN)
             await wait_until(lambda: has_stopped(redis, 1), "the bot has stopped")
 
     with pytest.raises(ProgramError, match="Redis of bot 777"):
         await lose_redis_twice()
+    assert await redis.get(redis_keys.INSTALLATION) == FOREIGN

@@ -1,0 +1,17 @@
+"""Session tokens of the Mini App."""
+
+import time
+from dataclasses import replace
+
+from bot.web.miniapp.access import Session
+from engine.ids import PlayerId, RoomId
+from tests.support.room import ANA
+
+
+async def test_session_lasts_two_hours_and_only_with_its_own_key() -> None:
+    checked_s = int(time.time()) - 110 * 60
+    session = Session(RoomId("ROM00000000001"), PlayerId("PLR00000000001"), ANA, checked_s, "ru")
+    assert Session.from_token(b"key", session.to_token(b"key")) == session
+    assert Session.from_token(b"key", session.to_token(b"another key")) is None
+    older = replace(session, checked_s=checked_s - 11 * 60)
+    assert Session.from_token(b"key", older.to_token(b"key")) is None

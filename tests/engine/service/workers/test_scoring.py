@@ -1,0 +1,74 @@
+"""What scoring tells the chat, the player who pressed a button, and the Mini App."""
+
+from __future__ import annotations
+
+import pytest
+
+from engine.game.messages import BoardUpdate, GuessResult, Leaderboard, RoundOver, Winner
+from engine.game.request_id import Press, miniapp_request_id
+from engine.service.core.directory import register_player
+from engine.service.core.requests import Request
+from engine.service.play.intake import GuessIntake
+from engine.service.workers.scoring import score_guesses
+from tests.engine.service.play.test_marks import play, send, spell
+from tests.support.room import ANA, BEN, Room, claim, score_all, unsent
+
+pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+
+
+async def submit(room: Room, request: Request, letters: str) -> None:
+    """Enter a guess with buttons, in the chat or in the Mini App."""
+    round_ = await room.round()
+    codes, _ = round_.theme.parse_leading_emoji("".join(await spell(room, letters)))
+    await GuessIntake(room.services).submit_codes(request, round_.id, tuple(codes))
+
+
+async def test_each_typed_guess_gets_its_outcome_as_a_reply(room: Room) -> None:
+    await room.post("/newgame")
+    await play(room, "efgh efga aefg")
+    await play(room, "aefg aegh abcd abcd")
+    outcomes = [answer.outcome for answer in await room.messages(GuessResult)]
+    assert outcomes == ["scored", "best", "best", "again", "scored", "late"]
+    assert (await room.round()).guess_count == 6
+    replies = [each for each in await unsent(room.services) if each.reply_to is not None]
+    (reveal,) = [each for each in replies if isinstance(each.content, RoundOver)]
+    assert reveal.reply_to == 7
+
+
+async def test_only_the_first_right_guess_wins_and_the_reveal_replaces_the_board(
+    room: Room,
+) -> None:
+    await room.post("/newgame")
+    await play(room, "aefg")  # a round of one player is not on the leaderboard
+    edits = len(await room.messages(BoardUpdate))
+    await send(room, "abcd", BEN)
+    await send(room, "abcd", ANA)
+    await score_all(room.services)
+    await room.post("/top")
+    (top,) = await room.messages(Leaderboard)
+    assert top.all_time == (Winner(1, "Ben", 1),)
+    assert len(await room.messages(BoardUpdate)) == edits
+
+
+async def test_guesses_outside_the_chat_edit_the_board_and_are_posted_only_if_they_lead(
+    room: Room,
+) -> None:
+    services = room.services
+    await room.post("/newgame")
+    edits = len(await room.messages(BoardUpdate))
+    player = await register_player(services, BEN)
+    in_miniapp = Request(room.location, BEN, miniapp_request_id(player, "guess"))
+    presses = [room.press(ANA), room.press(ANA)]
+    toasts: dict[str, str] = {}
+
+    def show_toast(_room: object, press: Press, answer: GuessResult, _language: object) -> None:
+        toasts[press.request_id] = answer.outcome
+
+    for request, letters in zip([*presses, in_miniapp], ["abef", "aefg", "aegh"], strict=True):
+        await submit(room, request, letters)
+        jobs = await claim(services)
+        await score_guesses(services, jobs, show_toast)
+        await services.guesses.complete(jobs)
+    assert toasts == {presses[0].request_id: "best", presses[1].request_id: "scored"}
+    assert [answer.outcome for answer in await room.messages(GuessResult)] == ["best"]
+    assert len(await room.messages(BoardUpdate)) == edits + 3
