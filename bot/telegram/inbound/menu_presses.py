@@ -7,12 +7,11 @@ from telegram import CallbackQuery, MaybeInaccessibleMessage
 
 from bot.telegram.callback_data import MenuAction
 from bot.telegram.client import TelegramClient
-from bot.telegram.inbound.senders import locate_message, read_language, to_account
+from bot.telegram.inbound.senders import read_language
 from bot.telegram.toasts import Toast
 from bot.texts.render import Renderer
 from engine.game.days import DAY_MS
 from engine.game.messages import Reason, RefusedError, SettingsMenu
-from engine.game.request_id import Press
 from engine.game.settings import OFF, Choice, MenuPage
 from engine.service.admin.access import check_admin
 from engine.service.admin.settings import change_setting, show_menu
@@ -31,15 +30,11 @@ class MenuPresses:
         self._rate_limiter = client.rate_limiter
         self._admins = client.admins
 
-    async def handle(self, query: CallbackQuery, action: MenuAction) -> Toast:
+    async def handle(self, query: CallbackQuery, request: Request, action: MenuAction) -> Toast:
         menu = query.message
         assert menu is not None  # noqa: S101 - the allow-list has checked it
-        location = locate_message(menu)
-        request_id = Press(query.from_user.id, query.id).request_id
-        language = await read_language(self._services, query.from_user)
-        request = Request(location, to_account(query.from_user), request_id, language)
         # Estimate first: afterwards, the edit may already have used the chat's last call.
-        wait_ms = await self._rate_limiter.estimate_menu_wait_ms(location)
+        wait_ms = await self._rate_limiter.estimate_menu_wait_ms(request.location)
         await self._apply(request, menu, action)
         # Read it again: the press may have changed the language.
         renderer = Renderer(await read_language(self._services, query.from_user))

@@ -25,7 +25,7 @@ def find_english(language: str) -> dict[str, str]:
     for key, sentence in english.items():
         stem, _, form = key.rpartition("_")
         if form == "other":
-            needed |= {f"{stem}_{form}": sentence for form in forms}
+            needed |= {f"{stem}_{form}": sentence for form in sorted(forms)}
         elif form != "one" or f"{stem}_other" not in english:
             needed[key] = sentence
     return needed
