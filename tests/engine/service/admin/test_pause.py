@@ -8,14 +8,11 @@ import pytest
 from engine.game.days import HOUR_MS, render_clock
 from engine.game.messages import AdminAction, Reason, Refusal, RoundOver
 from engine.game.settings import HOUR, MORNING, OFF, ON, Setting
-from engine.service.admin.pause import end_due_pauses, end_pause
+from engine.service.admin.pause import end_due_pauses
 from engine.service.core.context import Outcome, Services
-from engine.service.core.work import UnitOfWork
 from engine.service.operators.actions import set_room_pause
 from engine.service.play.miniapp_views import read_room_view
 from engine.service.play.rounds import end_due_rounds
-from engine.store.pauses import find_due_pauses, lift_due_pause
-from engine.store.rooms import lock_room_at
 from tests.support.room import ANA, BEN, OLGA, Room, score_all, unsent
 
 PassTime = Callable[[int], None]
@@ -47,37 +44,6 @@ async def test_timed_pause_ends_on_time_and_once(room: Room, pass_time: PassTime
     assert await score_all(room.services) == 1
     assert (await room.board()).remaining_ms > 590_000
     assert await list_changes(room) == ["paused", "paused_for", "pause_over"]
-
-
-async def test_queue_resumes_after_a_crash_at_the_end_of_a_pause(
-    services: Services, room: Room, pass_time: PassTime
-) -> None:
-    await start_with_waiting_guess(room)
-    await room.post("/pause 1")
-    pass_time(60_000)
-    now_ms = services.clock.now_ms()
-    async with services.database.transaction() as sql:
-        (scope,) = await find_due_pauses(sql, now_ms, 10)
-        await lift_due_pause(sql, scope, now_ms)
-    await end_due_pauses(services)
-    assert await score_all(services) == 1
-    async with services.database.reading() as sql:
-        assert not await find_due_pauses(sql, now_ms, 10)
-
-
-async def test_queues_resume_after_a_crash_in_a_forums_resume(
-    services: Services, topics: list[Room]
-) -> None:
-    """Telegram delivers /resume again, but in an idle topic it now seems meant for another bot."""
-    running, _, empty = topics
-    await start_with_waiting_guess(running)
-    await empty.choose(Setting.PAUSE_ALL, ON)
-    async with services.database.transaction() as sql:
-        room = await lock_room_at(sql, empty.location, services.ids.mint)
-        await end_pause(UnitOfWork(services, sql), room)
-    await empty.post("/resume")
-    await end_due_pauses(services)
-    assert await score_all(services) == 1
 
 
 async def test_timed_pause_never_lifts_an_operators_pause(

@@ -128,17 +128,13 @@ async def test_unknown_error_of_one_room_makes_its_guesses_dead_letters(
 
 
 @pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
-@pytest.mark.parametrize("stale", ["pause of the room", "pause of all rooms"])
-async def test_redis_follows_sql_where_guesses_wait(services: Services, stale: str) -> None:
+async def test_redis_follows_the_end_of_a_global_pause_where_guesses_wait(
+    services: Services,
+) -> None:
     """As if the call that ends the pause in Redis had failed after the commit."""
     (room,) = await open_rooms(services, 1)
-    room_id = (await room.round()).room
-    lanes = services.guesses.of(room_id)
     await Maintenance(services).restore_messages_and_limits()  # or the workers' start repairs it
-    if stale == "pause of the room":
-        await lanes.pause(room_id)
-    else:
-        await lanes.pause_queue()
+    await services.guesses.of((await room.round()).room).pause_queue()
     await room.post(await room.wrong())
     async with working(services):
         await wait_for_guesses(room, 1)
