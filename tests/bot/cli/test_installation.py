@@ -73,8 +73,10 @@ async def test_database_is_refused_for_another_bot_but_not_for_a_new_token_or_an
     await asyncio.gather(*(start(REAL, redis_url, migrated_database_url) for _ in range(3)))
     await start("4242:rotated", redis_url, migrated_database_url)
     await redis.flushall()
-    with pytest.raises(ProgramError, match=r"TELEGRAM_TOKEN is for bot 777.* belongs to bot 4242"):
+    error = r"TELEGRAM_TOKEN is for bot 777.* belongs to bot 4242.* its own CODEMOJEX_DATA_DIR"
+    with pytest.raises(ProgramError, match=error) as refused:
         await start(OTHER, redis_url, migrated_database_url)
+    assert refused.value.exit_code == 2
     await start(REAL, redis_url, migrated_database_url)
 
 

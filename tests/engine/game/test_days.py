@@ -11,6 +11,7 @@ from engine.game.days import (
     find_closing_ms,
     find_deadline_ms,
     find_next_hour_ms,
+    list_time_zones,
     local_day_of,
     local_week_of,
     render_clock,
@@ -45,6 +46,7 @@ def test_day_depends_on_the_time_zone() -> None:
     noon_ms = 20_000 * DAY_MS + DAY_MS // 2
     assert day_of(noon_ms) == 20_000
     assert local_day_of(noon_ms, "Pacific/Kiritimati") == 20_001
+    assert "Pacific/Kiritimati" in list_time_zones()
 
 
 def test_first_code_ends_an_hour_after_local_midnight_and_closes_at_13_utc() -> None:

@@ -50,7 +50,7 @@ async def test_misses_count_across_batches_without_repeats_and_probes(room: Room
 async def test_misses_count_in_the_order_of_scoring_within_a_batch(room: Room) -> None:
     """Players take turns, so Ben's guess is scored second although he sent it last."""
     await room.post("/newgame")
-    await send(room, "aefg abeg abeh abfe")
+    await send(room, "aefg abeg abeh abfe abge")
     await send(room, "abef", BEN)
     await score_all(room.services)
     board = await room.board()

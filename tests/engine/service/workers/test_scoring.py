@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from engine.game.messages import BoardUpdate, GuessResult, Leaderboard, RoundOver, Winner
@@ -10,6 +12,7 @@ from engine.service.core.directory import register_player
 from engine.service.core.requests import Request
 from engine.service.play.intake import GuessIntake
 from engine.service.workers.scoring import score_guesses
+from engine.store.rounds import update_round
 from tests.engine.service.play.test_marks import play, send, spell
 from tests.support.room import ANA, BEN, Room, claim, score_all, unsent
 
@@ -33,6 +36,23 @@ async def test_each_typed_guess_gets_its_outcome_as_a_reply(room: Room) -> None:
     replies = [each for each in await unsent(room.services) if each.reply_to is not None]
     (reveal,) = [each for each in replies if isinstance(each.content, RoundOver)]
     assert reveal.reply_to == 7
+    assert await room.services.messages.count_jobs() == len(await unsent(room.services))
+    read_metric = room.services.metrics.registry.get_sample_value
+    assert read_metric("codemojex_guesses_total", {"outcome": "best"}) == 2
+    assert read_metric("codemojex_guess_seconds_count") == 7
+    assert room.services.metrics.scored_by_room.total() == 7
+
+
+async def test_guess_is_in_time_if_the_bot_received_it_before_the_deadline(room: Room) -> None:
+    services = room.services
+    await room.post("/newgame")
+    deadline_ms = services.clock.now_ms() - 60_000
+    await submit(room, replace(room.press(ANA), received_ms=deadline_ms - 1), "abef")
+    await send(room, "abcd", BEN)
+    async with services.database.transaction() as sql:
+        await update_round(sql, (await room.round()).id, deadline_ms=deadline_ms)
+    await score_all(services)
+    assert {answer.outcome for answer in await room.messages(GuessResult)} == {"best", "late"}
 
 
 async def test_only_the_first_right_guess_wins_and_the_reveal_replaces_the_board(
@@ -48,6 +68,16 @@ async def test_only_the_first_right_guess_wins_and_the_reveal_replaces_the_board
     (top,) = await room.messages(Leaderboard)
     assert top.all_time == (Winner(1, "Ben", 1),)
     assert len(await room.messages(BoardUpdate)) == edits
+
+
+async def test_win_in_one_room_delays_no_board_of_another(room: Room) -> None:
+    other = Room(room.services, -1002)
+    for each in (room, other):
+        await each.post("/newgame")
+    edits = len(await room.messages(BoardUpdate))
+    await send(room, "abcd")
+    await play(other, "abef")
+    assert len(await room.messages(BoardUpdate)) == edits + 1
 
 
 async def test_guesses_outside_the_chat_edit_the_board_and_are_posted_only_if_they_lead(
