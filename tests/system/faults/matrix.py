@@ -103,8 +103,9 @@ class Matrix:
             await ACTIONS[action](stage)
         except (AssertionError, LookupError, ValueError) as error:  # a button may be missing
             return [f"step {calls.step} ended with {error!r}"]
-        for _ in range(2 * _SWEEPS):
-            if calls.has_failed and not (await read_state(stage)).list_differences(clean):
+        for sweeps in range(2 * _SWEEPS):
+            may_end = calls.has_failed or sweeps >= _SWEEPS  # or a sweep may still reach the site
+            if may_end and not (await read_state(stage)).list_differences(clean):
                 return []
             await stage.run_sweeps()
         return (await read_state(stage)).list_differences(clean)
