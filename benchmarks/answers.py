@@ -16,9 +16,8 @@ import uvloop
 
 from benchmarks.figure import Figure
 from benchmarks.processes import choose_webhook_settings, find_pids, open_installation, read_cpu_s
+from engine.store import rooms as room_store, rounds as round_store
 from engine.store.database import Database
-from engine.store.rooms import find_rooms
-from engine.store.rounds import find_open_rounds
 from tests.support.fake_telegram import Chat, FakeTelegram
 from tests.support.installation import Installation
 from tests.support.waiting import wait_until
@@ -66,8 +65,8 @@ async def _open_rounds(database: Database, chats: Sequence[Chat]) -> dict[Chat, 
     for chat in chats:
         await chat.wait_for("Be the first")
     async with database.reading() as sql:
-        rooms = await find_rooms(sql, [(chat.id, 0) for chat in chats])
-        rounds = await find_open_rounds(sql, [room.id for room in rooms.values()])
+        rooms = await room_store.find_many(sql, [(chat.id, 0) for chat in chats])
+        rounds = await round_store.find_open(sql, [room.id for room in rooms.values()])
     await database.close()
     guesses = {}
     for chat in chats:

@@ -17,8 +17,8 @@ import uvloop
 from benchmarks.figure import Figure
 from benchmarks.processes import choose_webhook_settings, open_installation
 from engine.game.model import Round
+from engine.store import rooms as room_store
 from engine.store.database import Database
-from engine.store.rooms import find_rooms
 from engine.store.rounds import newest_round
 from tests.support.fake_telegram import Chat, FakeTelegram, Message, User
 from tests.support.fake_telegram.chats import SentText
@@ -129,7 +129,7 @@ class Group:
 
     async def _read_round(self) -> Round:
         async with self._database.reading() as sql:
-            rooms = await find_rooms(sql, [(self.chat.id, 0)])
+            rooms = await room_store.find_many(sql, [(self.chat.id, 0)])
             round_ = await newest_round(sql, rooms[self.chat.id, 0].id)
         assert round_ is not None
         return round_

@@ -31,8 +31,7 @@ from engine.ids import JOB, PLAYER, JobId, PlayerId
 from engine.service.core.context import Services
 from engine.service.play.miniapp_views import read_room_view
 from engine.service.play.views import read_profile
-from engine.store.guesses import GuessRecord, add_guesses
-from engine.store.rounds import update_round
+from engine.store import guesses, rounds as round_store
 from engine.store.statements import insert_new
 from engine.store.tables import outbox, players
 from tests.support.installation import Installation
@@ -82,7 +81,7 @@ class _PlayedRound:
     async def reset(self) -> None:
         """Open the round again, and delete its messages."""
         async with self.room.services.database.transaction() as sql:
-            await update_round(sql, self.round.id, over_ms=None, winner=None)
+            await round_store.update(sql, self.round.id, over_ms=None, winner=None)
             await sql.execute(outbox.delete())
 
 
@@ -154,13 +153,13 @@ async def _fill_round(room: Room, count: int, guessers: Sequence[PlayerId]) -> _
     records = islice(_draw_guesses(room.services, await room.round(), guessers), count)
     while batch := list(islice(records, _WRITE_BATCH_SIZE)):
         async with room.services.database.transaction() as sql:
-            await add_guesses(sql, batch)
+            await guesses.add(sql, batch)
     return _PlayedRound(room, await room.round(), guessers[0])
 
 
 def _draw_guesses(
     services: Services, round_: Round, guessers: Sequence[PlayerId]
-) -> Iterator[GuessRecord]:
+) -> Iterator[guesses.GuessRecord]:
     """Yield wrong guesses forever, cycling through the players."""
     tried = set()
     number = 0
@@ -168,7 +167,7 @@ def _draw_guesses(
         codes = tuple(random.sample(round_.keyboard, round_.size.places))
         if codes == round_.secret:
             continue
-        yield GuessRecord(
+        yield guesses.GuessRecord(
             job=JobId(services.ids.mint(JOB)),
             round=round_.id,
             player=guessers[number % len(guessers)],

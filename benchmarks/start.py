@@ -23,9 +23,8 @@ from engine.game.model import Limits, Round
 from engine.game.rules import SIZES, draw
 from engine.game.themes import THEMES
 from engine.ids import ROUND, IdMinter, RoomId, RoundId
+from engine.store import plans, rounds
 from engine.store.database import Database
-from engine.store.plans import save_plan
-from engine.store.rounds import add_round, find_round, update_round
 from tests.engine.service.plans import add_rooms_on_plan
 from tests.support.fake_telegram import FakeTelegram
 from tests.support.installation import Installation
@@ -92,10 +91,10 @@ class _Rooms:
         owner = self._telegram.user("Owner")
         chat_refs = [self._telegram.supergroup("Room", owner).id for _ in range(count)]
         async with self.database.transaction() as sql:
-            await save_plan(sql, "gold", Limits(weight=3, ceiling=20, cap=10_000))
+            await plans.save(sql, "gold", Limits(weight=3, ceiling=20, cap=10_000))
             for room in await add_rooms_on_plan(sql, self._ids.mint, "gold", chat_refs):
                 round_ = _build_round(RoundId(self._ids.mint(ROUND)), room)
-                await add_round(sql, round_)
+                await rounds.add(sql, round_)
                 self._open_rounds.append(round_.id)
 
     async def measure_start(self) -> _Start:
@@ -114,13 +113,13 @@ class _Rooms:
     async def _make_round_due(self) -> RoundId:
         round_id = self._open_rounds.pop()
         async with self.database.transaction() as sql:
-            await update_round(sql, round_id, deadline_ms=0)
+            await rounds.update(sql, round_id, deadline_ms=0)
         return round_id
 
     async def _time_end(self, round_id: RoundId) -> float:
         async def is_over() -> bool:
             async with self.database.reading() as sql:
-                round_ = await find_round(sql, round_id)
+                round_ = await rounds.find(sql, round_id)
             return round_ is not None and round_.over_ms is not None
 
         began_at = time.perf_counter()

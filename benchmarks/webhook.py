@@ -18,9 +18,8 @@ from telegram import Bot, Update
 
 from benchmarks.figure import Figure, compare
 from benchmarks.processes import choose_webhook_settings, open_installation, read_cpu_s
+from engine.store import rooms as room_store, rounds as round_store
 from engine.store.database import Database
-from engine.store.rooms import find_rooms
-from engine.store.rounds import find_open_rounds
 from engine.store.tables import guesses
 from tests.support.fake_telegram import Chat, FakeTelegram
 from tests.support.installation import Installation
@@ -92,8 +91,8 @@ class _Load:
             await chat.send(chat.owner, "/newgame classic 1440")
         await telegram.updates.wait_until_acknowledged()
         async with database.reading() as sql:
-            rooms = await find_rooms(sql, [(chat.id, 0) for chat in chats])
-            rounds = await find_open_rounds(sql, [room.id for room in rooms.values()])
+            rooms = await room_store.find_many(sql, [(chat.id, 0) for chat in chats])
+            rounds = await round_store.find_open(sql, [room.id for room in rooms.values()])
         codes = {chat: rounds[rooms[chat.id, 0].id] for chat in chats}
         wrong = {
             chat: "".join(round_.theme.emoji_of(round_.secret[::-1]))

@@ -23,9 +23,8 @@ from bot.telegram.links import miniapp_link
 from bot.telegram.members import is_in_chat
 from bot.texts.operators import format_title
 from bot.texts.render import Renderer
+from engine.game import rules, themes
 from engine.game.messages import ScoredGuess
-from engine.game.rules import SIZES, count_points, draw
-from engine.game.themes import THEMES
 from engine.ids import PLAYER, ROOM, ROUND, PlayerId, RoomId, RoundId
 from engine.service.play.views import Board
 
@@ -219,9 +218,9 @@ def _may_write(chat: ChatFullInfo, member: ChatMember) -> bool:
 
 def _build_sample_boards() -> tuple[Board, Board]:
     """Return the board of a round that doesn't exist, before and after a guess."""
-    theme = THEMES["fruits"]
-    size = SIZES["classic"]  # has the largest keyboard
-    drawn = draw(theme, size, random.SystemRandom())
+    theme = themes.THEMES["fruits"]
+    size = rules.SIZES["classic"]  # has the largest keyboard
+    drawn = rules.draw(theme, size, random.SystemRandom())
     board = Board(
         round=RoundId(ROUND + _INVALID_ID),
         number=0,
@@ -236,6 +235,6 @@ def _build_sample_boards() -> tuple[Board, Board]:
         guesses=0,
     )
     codes = drawn.secret[::-1]
-    points = count_points(drawn.secret, codes)
+    points = rules.count_points(drawn.secret, codes)
     guess = ScoredGuess(theme.emoji_of(codes), points, "Test", PlayerId(PLAYER + _INVALID_ID))
     return board, replace(board, best=(guess,), newest=guess, guesses=1)

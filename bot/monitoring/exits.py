@@ -10,8 +10,7 @@ from typing import Any, Final
 
 from bot.settings import Settings
 from engine import redis_keys
-from engine.lanes import REDIS_ERRORS
-from engine.lanes.clients import connect
+from engine.lanes import REDIS_ERRORS, clients
 
 _FILE: Final = "last-exit"
 _RESTART_LOOP_S: Final = 600
@@ -32,7 +31,7 @@ async def record_exit(settings: Settings) -> bool:
         is_recorded = True
     if settings.redis_url is not None:
         with suppress(*REDIS_ERRORS, OSError):
-            async with connect(settings.redis_url.get_secret_value()) as redis:
+            async with clients.connect(settings.redis_url.get_secret_value()) as redis:
                 stored: Any = await redis.set(_build_key(settings), now_s, get=True)
             previous_s = max(previous_s, float(stored or 0))
             is_recorded = True
@@ -47,7 +46,7 @@ async def forget_exit(settings: Settings) -> bool:
         was_recorded = True
     if settings.redis_url is not None:
         with suppress(*REDIS_ERRORS, OSError):
-            async with connect(settings.redis_url.get_secret_value()) as redis:
+            async with clients.connect(settings.redis_url.get_secret_value()) as redis:
                 was_recorded |= bool(await redis.delete(_build_key(settings)))
     return was_recorded
 

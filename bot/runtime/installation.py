@@ -16,8 +16,9 @@ from engine.lanes import RedisClient
 from engine.service.core.context import Services
 from engine.service.core.heartbeat import write_even_if_full
 from engine.service.core.tasks import repeat
+from engine.store import installation as installation_store
 from engine.store.database import DATABASE_ERRORS, Database, is_missing_table
-from engine.store.installation import Installation, create_installation, find_installation
+from engine.store.installation import Installation
 
 _CHECK_S: Final = 2
 
@@ -84,7 +85,7 @@ async def claim_servers(settings: Settings, services: Services, bot_ref: int) ->
     database = services.database
     await check_installation(settings, database, services.redis)
     async with database.transaction() as sql:
-        await create_installation(sql, bot_ref)
+        await installation_store.create(sql, bot_ref)
     await _claim_redis(settings, services)
 
 
@@ -109,7 +110,7 @@ async def read_installation(database: Database) -> Installation | None:
     """Return None if no bot has run on this database. It need not be migrated."""
     try:
         async with database.reading() as sql:
-            return await find_installation(sql)
+            return await installation_store.find(sql)
     except DATABASE_ERRORS as error:
         if is_missing_table(error):
             return None

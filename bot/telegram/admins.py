@@ -11,8 +11,7 @@ from telegram import Bot
 from telegram.error import RetryAfter
 
 from bot.telegram.api import retry_after_s
-from engine import redis_keys
-from engine.retries import summarize_error
+from engine import redis_keys, retries
 from engine.service.core.context import Services
 from engine.service.core.requests import Request
 
@@ -96,7 +95,7 @@ class ChatAdmins:
             # Unlike getChatMember, this works in groups that hide their members.
             admins = await self._bot.get_chat_administrators(chat_ref)
         except Exception as error:  # noqa: BLE001 - the cached task would raise it in every caller
-            _log.warning("admin_unknown", chat=chat_ref, error=summarize_error(error))
+            _log.warning("admin_unknown", chat=chat_ref, error=retries.summarize_error(error))
             wait_s = retry_after_s(error) if isinstance(error, RetryAfter) else _RETRY_S
             return time.monotonic() + wait_s
         account_refs = frozenset(admin.user.id for admin in admins)

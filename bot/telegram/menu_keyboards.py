@@ -12,10 +12,8 @@ from bot.texts import settings_menu
 from bot.texts.names import cut
 from bot.texts.translations import TRANSLATIONS
 from bot.texts.translator import Translator
-from engine.game.days import render_clock_at_offset
-from engine.game.rules import SIZES
+from engine.game import days, rules, zones
 from engine.game.settings import HOUR, MORNING, MORNING_HOUR, OFF, ON, Choice, MenuPage, Setting
-from engine.game.zones import list_offsets
 from engine.service.admin.settings import SettingsView
 
 _PAGE_SIZE: Final = 16
@@ -87,7 +85,7 @@ def _build_page(
             no_digest = _build_choices(setting, {OFF: text("button_no_digest")}, current)
             return [*arrange(hours, 4), no_digest]
         case Setting.SIZE:
-            labels = {name: settings_menu.render_size(translator, name) for name in SIZES}
+            labels = {name: settings_menu.render_size(translator, name) for name in rules.SIZES}
             current = view.default_size or OFF
             last_size = _build_choices(setting, {OFF: text("button_last_size")}, current)
             return [_build_choices(setting, labels, current), last_size]
@@ -131,8 +129,8 @@ def _build_choices(
 def _build_time_buttons(now_ms: int) -> list[InlineKeyboardButton]:
     """Build a button for each current local time. Half-hour and 45-minute offsets come last."""
     buttons = {}
-    for offset in list_offsets(now_ms):
-        clock = render_clock_at_offset(now_ms, offset)
+    for offset in zones.list_offsets(now_ms):
+        clock = days.render_clock_at_offset(now_ms, offset)
         page = MenuPage(Setting.ZONE, offset_minutes=offset)
         sort_key = offset % 60, clock.zfill(5)
         buttons[sort_key] = build_button(clock, page)

@@ -6,8 +6,7 @@ six lines of clues, and the last guess. Tips fill the lines that the clues don't
 
 from typing import Final
 
-from bot.texts import settings_menu
-from bot.texts.daily import draw_marks
+from bot.texts import daily, settings_menu
 from bot.texts.names import cut, name_html
 from bot.texts.translator import Translator, code
 from engine.game.messages import ScoredGuess
@@ -46,7 +45,7 @@ def _list_clues(translator: Translator, board: Board) -> list[str]:
         name = name_html(cut(guess.name, MAX_NAME_ON_BOARD), "i")
         lines.append(f"{code(guess.emoji)} <b>{score}</b> {name}")
         if board.marked is not None and board.marked.emoji == guess.emoji:
-            lines.append(draw_marks(board.marked.marks))
+            lines.append(daily.draw_marks(board.marked.marks))
     return lines + ruled_out
 
 

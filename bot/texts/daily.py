@@ -6,10 +6,9 @@ from typing import Final
 
 from bot.texts.names import name_html
 from bot.texts.translator import Translator, code
-from engine.game.days import code_number_of
+from engine.game import days, streaks
 from engine.game.messages import DailyFinished, DailyStandings, Digest, ScoredGuess
 from engine.game.rules import DAILY, FULL_PLACE, STEP, Mark, Size
-from engine.game.streaks import MILESTONES
 from engine.service.play.views import Board
 
 _SYMBOLS: Final = {Mark.IN_PLACE: "🟩", Mark.ELSEWHERE: "🟡", Mark.ABSENT: "✖️"}
@@ -57,7 +56,7 @@ def _list_absent(guesses: Sequence[ScoredGuess]) -> list[str]:
 
 
 def render_title(translator: Translator, day: int) -> str:
-    return translator.text("daily_title", number=code_number_of(day))
+    return translator.text("daily_title", number=days.code_number_of(day))
 
 
 def render_rules(translator: Translator, size: Size) -> str:
@@ -74,7 +73,7 @@ def render_rules(translator: Translator, size: Size) -> str:
 
 
 def render_finished(translator: Translator, over: DailyFinished) -> str:
-    number = code_number_of(over.day)
+    number = days.code_number_of(over.day)
     if over.is_solved:
         lines = [f"🎉 {translator.text('daily_solved', over.guess_count, number=number)}"]
     else:
@@ -100,7 +99,7 @@ def render_finished(translator: Translator, over: DailyFinished) -> str:
 
 def render_shared(translator: Translator, over: DailyFinished, link: str) -> str:
     """Render a result as plain text for other chats. It has no emoji of the code."""
-    number = code_number_of(over.day)
+    number = days.code_number_of(over.day)
     if over.is_solved:
         lines = [translator.text("daily_shared", over.guess_count, number=number)]
     else:
@@ -126,7 +125,7 @@ def render_standings(translator: Translator, standings: DailyStandings) -> str:
 
 
 def render_digest(translator: Translator, digest: Digest) -> str:
-    number = code_number_of(digest.day)
+    number = days.code_number_of(digest.day)
     if not digest.solved and digest.streak:
         return translator.text("digest_reminder", digest.streak)
     if not digest.solved:
@@ -141,7 +140,7 @@ def render_digest(translator: Translator, digest: Digest) -> str:
 
 
 def _render_streak(translator: Translator, streak: int) -> str:
-    if streak in MILESTONES:
+    if streak in streaks.MILESTONES:
         return translator.text(f"digest_milestone_{streak}")
     if streak > 1:
         return translator.text("daily_streak", streak)

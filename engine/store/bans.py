@@ -3,7 +3,7 @@
 from hashlib import sha256
 from typing import Final, NamedTuple
 
-from sqlalchemy import bindparam, case, delete, select, update
+import sqlalchemy as sa
 
 from engine.game.days import DAY_MS
 from engine.game.model import Account, Ban
@@ -16,11 +16,11 @@ _MAX_MUTES: Final = 1_000
 _DEPARTURE_MS: Final = 60 * DAY_MS
 """How long a departure is remembered, as /privacy says."""
 _DELETE_BATCH_SIZE: Final = 1_000
-_IS_OF_ACCOUNT: Final = (bans.c.chat == bindparam("chat")) & (
-    bans.c.account_hash == bindparam("hash")
+_IS_OF_ACCOUNT: Final = (bans.c.chat == sa.bindparam("chat")) & (
+    bans.c.account_hash == sa.bindparam("hash")
 )
-_SELECT_BANS: Final = select(bans.c.reason, bans.c.since_ms).where(_IS_OF_ACCOUNT)
-_DELETE_BAN: Final = delete(bans).where(_IS_OF_ACCOUNT, bans.c.reason == bindparam("ban"))
+_SELECT_BANS: Final = sa.select(bans.c.reason, bans.c.since_ms).where(_IS_OF_ACCOUNT)
+_DELETE_BAN: Final = sa.delete(bans).where(_IS_OF_ACCOUNT, bans.c.reason == sa.bindparam("ban"))
 
 
 class IgnoredPlayer(NamedTuple):
@@ -33,7 +33,7 @@ def hash_account(account_ref: int) -> str:
     return sha256(f"ban:{account_ref}".encode()).hexdigest()[:32]
 
 
-async def find_bans(sql: Connection, chat: ChatId, account_ref: int) -> dict[Ban, int]:
+async def find(sql: Connection, chat: ChatId, account_ref: int) -> dict[Ban, int]:
     """Return an account's bans in a chat, each with the time when it was last saved."""
     found = await sql.execute(_SELECT_BANS, {"chat": chat, "hash": hash_account(account_ref)})
     return {Ban(row.reason): row.since_ms for row in found}
@@ -41,7 +41,7 @@ async def find_bans(sql: Connection, chat: ChatId, account_ref: int) -> dict[Ban
 
 async def list_ignored(sql: Connection, chat: ChatId) -> list[IgnoredPlayer]:
     """List a chat's ignored players, the latest first."""
-    query = select(bans).where(bans.c.chat == chat, bans.c.reason == Ban.IGNORED)
+    query = sa.select(bans).where(bans.c.chat == chat, bans.c.reason == Ban.IGNORED)
     found = await sql.execute(query.order_by(bans.c.since_ms.desc()))
     return [IgnoredPlayer(row.account_hash, row.name) for row in found]
 
@@ -61,9 +61,9 @@ async def save_mute(
     """Save or extend a mute, and forget the chat's oldest mutes beyond ``_MAX_MUTES``."""
     await _save(sql, chat, account_ref, Ban.MUTED, since_ms=now_ms, ends_ms=ends_ms)
     is_mute = (bans.c.chat == chat) & (bans.c.reason == Ban.MUTED)
-    newest_first = select(bans.c.account_hash).where(is_mute).order_by(bans.c.since_ms.desc())
+    newest_first = sa.select(bans.c.account_hash).where(is_mute).order_by(bans.c.since_ms.desc())
     is_surplus = bans.c.account_hash.in_(newest_first.offset(_MAX_MUTES))
-    await sql.execute(delete(bans).where(is_mute, is_surplus))
+    await sql.execute(sa.delete(bans).where(is_mute, is_surplus))
 
 
 async def _save(sql: Connection, chat: ChatId, account_ref: int, ban: Ban, **rest: object) -> None:
@@ -74,7 +74,7 @@ async def _save(sql: Connection, chat: ChatId, account_ref: int, ban: Ban, **res
 def _renew(insertion: Insert) -> Insertion:
     new = insertion.excluded
     old_end = bans.c.ends_ms
-    later_end = case((old_end.is_(None) | (old_end > new.ends_ms), old_end), else_=new.ends_ms)
+    later_end = sa.case((old_end.is_(None) | (old_end > new.ends_ms), old_end), else_=new.ends_ms)
     changes = {"name": new.name, "since_ms": new.since_ms, "ends_ms": later_end}
     return insertion.on_conflict_do_update(index_elements=bans.primary_key, set_=changes)
 
@@ -82,19 +82,19 @@ def _renew(insertion: Insert) -> Insertion:
 async def anonymize_bans(sql: Connection, account_ref: int, name: str) -> None:
     """For /deleteme: forget an account's departures, and rename it where it is ignored."""
     is_own = bans.c.account_hash == hash_account(account_ref)
-    await sql.execute(delete(bans).where(is_own, bans.c.reason == Ban.DEPARTED))
-    await sql.execute(update(bans).where(is_own, bans.c.reason == Ban.IGNORED).values(name=name))
+    await sql.execute(sa.delete(bans).where(is_own, bans.c.reason == Ban.DEPARTED))
+    await sql.execute(sa.update(bans).where(is_own, bans.c.reason == Ban.IGNORED).values(name=name))
 
 
-async def delete_ban(sql: Connection, chat: ChatId, account_hash: str, ban: Ban) -> None:
+async def delete(sql: Connection, chat: ChatId, account_hash: str, ban: Ban) -> None:
     await sql.execute(_DELETE_BAN, {"chat": chat, "hash": account_hash, "ban": ban.value})
 
 
 async def delete_mutes(sql: Connection, chat: ChatId) -> None:
-    await sql.execute(delete(bans).where(bans.c.chat == chat, bans.c.reason == Ban.MUTED))
+    await sql.execute(sa.delete(bans).where(bans.c.chat == chat, bans.c.reason == Ban.MUTED))
 
 
 async def delete_ended_bans(sql: Connection, now_ms: int) -> None:
     has_ended = bans.c.ends_ms <= now_ms
-    batch = select(bans.c.account_hash).where(has_ended).limit(_DELETE_BATCH_SIZE)
-    await sql.execute(delete(bans).where(has_ended, bans.c.account_hash.in_(batch)))
+    batch = sa.select(bans.c.account_hash).where(has_ended).limit(_DELETE_BATCH_SIZE)
+    await sql.execute(sa.delete(bans).where(has_ended, bans.c.account_hash.in_(batch)))

@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from sqlalchemy import Row, select
+import sqlalchemy as sa
 
 from engine.game.operations import Action, HistoryEntry, Operator, Verb
 from engine.ids import ActionId
@@ -28,12 +28,12 @@ async def save_action(
     await insert_new(sql, history, [row])
 
 
-async def list_history(
+async def list_actions(
     sql: Connection, limit: int, target: str | None = None, older_than: str | None = None
 ) -> list[HistoryEntry]:
     """List actions, newest first. ``older_than`` is the ID of an action."""
     query = (
-        select(history, chats.c.title)
+        sa.select(history, chats.c.title)
         .select_from(history)
         .outerjoin(rooms, rooms.c.id == history.c.target)
         .outerjoin(chats, chats.c.id == rooms.c.chat)
@@ -48,12 +48,14 @@ async def list_history(
 
 
 async def has_action_since(sql: Connection, targets: list[str], since_ms: int) -> bool:
-    query = select(history.c.id).where(history.c.target.in_(targets), history.c.at_ms >= since_ms)
+    query = sa.select(history.c.id).where(
+        history.c.target.in_(targets), history.c.at_ms >= since_ms
+    )
     found = await sql.execute(query.limit(1))
     return found.first() is not None
 
 
-def _build_entry(row: Row[Any]) -> HistoryEntry:
+def _build_entry(row: sa.Row[Any]) -> HistoryEntry:
     before = json.loads(row.before)
     after = json.loads(row.after)
     action = Action(Verb(row.verb), row.target, before, after, row.player)

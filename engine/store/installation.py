@@ -3,7 +3,7 @@
 import secrets
 from dataclasses import dataclass
 
-from sqlalchemy import select
+import sqlalchemy as sa
 
 from engine.store.statements import Connection, insert_new
 from engine.store.tables import installation
@@ -17,16 +17,16 @@ class Installation:
     bot_ref: int
 
 
-async def find_installation(sql: Connection) -> Installation | None:
+async def find(sql: Connection) -> Installation | None:
     """Return None if no bot has run on this database yet."""
-    found = await sql.execute(select(installation.c.id, installation.c.bot_ref))
+    found = await sql.execute(sa.select(installation.c.id, installation.c.bot_ref))
     row = found.mappings().first()
     if row is None:
         return None
     return Installation(**row)
 
 
-async def create_installation(sql: Connection, bot_ref: int) -> None:
+async def create(sql: Connection, bot_ref: int) -> None:
     """Do nothing if the database already has an installation."""
     row = {"singleton": True, "id": secrets.token_hex(16), "bot_ref": bot_ref}
     await insert_new(sql, installation, [row])

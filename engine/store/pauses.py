@@ -2,18 +2,18 @@
 
 from typing import Any, Final, NamedTuple
 
-from sqlalchemy import Integer, Table, bindparam, null, select, union_all, update
+import sqlalchemy as sa
 
 from engine.game.model import Pause
 from engine.ids import ChatId, RoomId
 from engine.store.statements import Connection
 from engine.store.tables import chats, rooms
 
-_NOW: Final = bindparam("now_ms", type_=rooms.c.pause_ends_ms.type)
-_SELECT_DUE: Final = union_all(
-    select(rooms.c.chat, rooms.c.id).where(rooms.c.pause_ends_ms <= _NOW),
-    select(chats.c.id, null()).where(chats.c.pause_ends_ms <= _NOW),
-).limit(bindparam("limit", type_=Integer))
+_NOW: Final = sa.bindparam("now_ms", type_=rooms.c.pause_ends_ms.type)
+_SELECT_DUE: Final = sa.union_all(
+    sa.select(rooms.c.chat, rooms.c.id).where(rooms.c.pause_ends_ms <= _NOW),
+    sa.select(chats.c.id, sa.null()).where(chats.c.pause_ends_ms <= _NOW),
+).limit(sa.bindparam("limit", type_=sa.Integer))
 
 
 class PauseScope(NamedTuple):
@@ -23,7 +23,7 @@ class PauseScope(NamedTuple):
     room: RoomId | None
 
     @property
-    def table(self) -> Table:
+    def table(self) -> sa.Table:
         return chats if self.room is None else rooms
 
 
@@ -31,35 +31,35 @@ async def _update(sql: Connection, scope: PauseScope, *conditions: Any, **values
     """Update a scope's row. Return False if it doesn't meet the conditions."""
     table = scope.table
     row_id = scope.room or scope.chat
-    change = update(table).where(table.c.id == row_id, *conditions).values(values)
+    change = sa.update(table).where(table.c.id == row_id, *conditions).values(values)
     updated = await sql.execute(change.returning(table.c.id))
     return updated.first() is not None
 
 
-async def save_pause(sql: Connection, scope: PauseScope, pause: Pause) -> None:
+async def save(sql: Connection, scope: PauseScope, pause: Pause) -> None:
     await _update(
         sql, scope, paused_by_chat=True, paused_by=pause.admin, pause_ends_ms=pause.ends_ms
     )
 
 
-async def delete_pause(sql: Connection, scope: PauseScope) -> None:
+async def delete(sql: Connection, scope: PauseScope) -> None:
     """Lift a pause and leave it due, so that workers resume the queue if this process dies."""
     is_paused = scope.table.c.paused_by_chat
     await _update(sql, scope, is_paused, paused_by_chat=False, paused_by=None, pause_ends_ms=0)
 
 
-async def find_due_pauses(sql: Connection, now_ms: int, limit: int) -> list[PauseScope]:
-    """Find pauses that are over. A lifted pause stays due until ``forget_pause_end``."""
+async def find_due(sql: Connection, now_ms: int, limit: int) -> list[PauseScope]:
+    """Find pauses that are over. A lifted pause stays due until ``pauses.forget_end``."""
     found = await sql.execute(_SELECT_DUE, {"now_ms": now_ms, "limit": limit})
     return [PauseScope._make(row) for row in found]
 
 
-async def lift_due_pause(sql: Connection, scope: PauseScope, now_ms: int) -> bool:
+async def lift_due(sql: Connection, scope: PauseScope, now_ms: int) -> bool:
     """Return False if the pause was lifted or extended meanwhile."""
     columns = scope.table.c
     is_due = columns.paused_by_chat & (columns.pause_ends_ms <= now_ms)
     return await _update(sql, scope, is_due, paused_by_chat=False, paused_by=None)
 
 
-async def forget_pause_end(sql: Connection, scope: PauseScope) -> None:
+async def forget_end(sql: Connection, scope: PauseScope) -> None:
     await _update(sql, scope, ~scope.table.c.paused_by_chat, pause_ends_ms=None)

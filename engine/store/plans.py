@@ -2,7 +2,7 @@
 
 from dataclasses import asdict
 
-from sqlalchemy import delete, select
+import sqlalchemy as sa
 
 from engine.game.model import Limits
 from engine.ids import RoomId
@@ -10,26 +10,26 @@ from engine.store.statements import Connection, insert_new, insert_rows, replace
 from engine.store.tables import global_pause, plans, rooms
 
 
-async def get_plans(sql: Connection) -> dict[str, Limits]:
-    found = await sql.execute(select(plans).order_by(plans.c.name))
+async def get_all(sql: Connection) -> dict[str, Limits]:
+    found = await sql.execute(sa.select(plans).order_by(plans.c.name))
     return {row.name: Limits(row.weight, row.ceiling, row.cap, row.player_cap) for row in found}
 
 
-async def save_plan(sql: Connection, name: str, limits: Limits) -> None:
+async def save(sql: Connection, name: str, limits: Limits) -> None:
     await insert_rows(sql, plans, [{"name": name, **asdict(limits)}], replace_conflicts)
 
 
 async def find_room_ids_on_plan(sql: Connection, name: str) -> list[RoomId]:
-    return list((await sql.execute(select(rooms.c.id).where(rooms.c.plan == name))).scalars())
+    return list((await sql.execute(sa.select(rooms.c.id).where(rooms.c.plan == name))).scalars())
 
 
 async def save_global_pause(sql: Connection, since_ms: int | None) -> None:
     """Record the start of a global pause. None ends the pause."""
     if since_ms is None:
-        await sql.execute(delete(global_pause))
+        await sql.execute(sa.delete(global_pause))
     else:
         await insert_new(sql, global_pause, [{"since_ms": since_ms}])
 
 
 async def is_globally_paused(sql: Connection) -> bool:
-    return (await sql.execute(select(global_pause))).first() is not None
+    return (await sql.execute(sa.select(global_pause))).first() is not None

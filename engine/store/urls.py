@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Final
 
 import certifi
-from sqlalchemy import URL, make_url
+import sqlalchemy as sa
 from sqlalchemy.exc import ArgumentError
 
 _DRIVERS: Final = {
@@ -39,7 +39,7 @@ _PRIMARY_TARGETS: Final = ("any", "primary", "read-write")
 _HOST_LIST: Final = re.compile(r"@([^@/?]+,[^@/?]+)(?=/[^@]*$)")
 
 
-def parse_database_url(address: str) -> URL:
+def parse_database_url(address: str) -> sa.URL:
     """Read ``postgresql://USER:PASSWORD@HOST[,HOST]/NAME[?OPTIONS]`` or ``sqlite:////PATH``.
 
     Raises:
@@ -62,9 +62,9 @@ def parse_database_url(address: str) -> URL:
     return url.set(query=options)
 
 
-def _split_url(address: str) -> URL:
+def _split_url(address: str) -> sa.URL:
     with suppress(ArgumentError, ValueError, KeyError):
-        url = make_url(_HOST_LIST.sub("@", address))
+        url = sa.make_url(_HOST_LIST.sub("@", address))
         hosts = _HOST_LIST.search(address)
         if hosts:  # SQLAlchemy reads only one host before the path
             url = url.update_query_dict({"host": hosts[1]})
@@ -77,7 +77,7 @@ def _split_url(address: str) -> URL:
     )
 
 
-def _is_usable(url: URL) -> bool:
+def _is_usable(url: sa.URL) -> bool:
     if url.get_backend_name() == "sqlite":
         return not url.query
     for hosts in url.normalized_query.get("host", ()):
@@ -95,11 +95,11 @@ def _has_bad_port(host: str) -> bool:
     return bool(colon) and not port.isdecimal()
 
 
-def find_ignored_options(url: URL) -> list[str]:
+def find_ignored_options(url: sa.URL) -> list[str]:
     return [name for name in url.query if name not in _OPTIONS]
 
 
-def build_dsn(url: URL) -> str:
+def build_dsn(url: sa.URL) -> str:
     """Return a PostgreSQL URL for asyncpg, with its password and without ignored options."""
     supported = url.difference_update_query(find_ignored_options(url))
     return supported.set(drivername="postgresql").render_as_string(hide_password=False)

@@ -21,9 +21,8 @@ from bot.telegram.admins import ChatAdmins
 from bot.telegram.inbound.envelopes import Envelope, Kind, read_envelope
 from bot.telegram.inbound.handlers import UpdateProcessor
 from engine.lanes import Job, Submission, Worker, WorkerOptions
-from engine.service.core import updates
+from engine.service.core import errors, updates
 from engine.service.core.context import Services
-from engine.service.core.errors import is_transient
 
 _OPTIONS: Final = WorkerOptions(
     batch=100, concurrency=200, lease_ms=4_000, grace_ms=1_000, one_group=True
@@ -68,7 +67,7 @@ class UpdateWorker(Worker):
             services.updates,
             self._handle_chat,
             _OPTIONS,
-            is_transient=is_transient,
+            is_transient=errors.is_transient,
             check_servers=services.check_servers,
         )
         self._queues = services.updates

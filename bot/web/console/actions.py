@@ -10,12 +10,9 @@ from bot.web.console.queries import ActionForm, ActionQuery
 from engine.game.model import LIMITS
 from engine.game.operations import Operator, Values, Verb
 from engine.ids import RoomId
+from engine.service.core import directory, limits
 from engine.service.core.context import Services
-from engine.service.core.directory import read_rooms
-from engine.service.core.limits import parse_limit
-from engine.service.operators import actions
-from engine.service.operators.overview import list_matching_rooms
-from engine.service.operators.status import count_waiting, get_room, read_dead_by_room
+from engine.service.operators import actions, overview, status
 
 MAX_ROOMS: Final = 1_000
 """Each room needs a transaction, and proxies typically time out after a minute."""
@@ -37,7 +34,7 @@ async def find_targets(services: Services, query: ActionQuery) -> list[Target]:
         HTTPException: 404 if no room matches, 400 if more than ``MAX_ROOMS`` do.
     """
     if query.verb in {Verb.REDRIVE, Verb.DELETE_DEAD}:
-        dead = await read_dead_by_room(services)
+        dead = await status.read_dead_by_room(services)
         counts = {room: len(jobs) for room, jobs in dead.items() if query.room in {None, room}}
     else:
         counts = await _count_waiting_by_room(services, query)
@@ -47,18 +44,18 @@ async def find_targets(services: Services, query: ActionQuery) -> list[Target]:
         raise HTTPException(
             400, f"An action takes at most {MAX_ROOMS:,} rooms. Choose fewer, or use the terminal."
         )
-    rooms = await read_rooms(services, counts)
+    rooms = await directory.read_rooms(services, counts)
     titles = {room.id: room.title for room in rooms.values()}
     return [Target(room, titles.get(room), count) for room, count in counts.items()]
 
 
 async def _count_waiting_by_room(services: Services, query: ActionQuery) -> dict[RoomId, int]:
     if query.room is not None:
-        room = await get_room(services, query.room)
+        room = await status.get_room(services, query.room)
         room_ids = [room.id]
     else:
-        room_ids = await list_matching_rooms(services, query.room_filter, MAX_ROOMS + 1)
-    counting = [count_waiting(services, room_id, query.player) for room_id in room_ids]
+        room_ids = await overview.list_matching_rooms(services, query.room_filter, MAX_ROOMS + 1)
+    counting = [status.count_waiting(services, room_id, query.player) for room_id in room_ids]
     counts = await asyncio.gather(*counting)
     return dict(zip(room_ids, counts, strict=True))
 
@@ -86,7 +83,7 @@ async def run_action(services: Services, operator: Operator, form: ActionForm) -
 
 async def _find_remaining_rooms(services: Services, form: ActionForm) -> list[RoomId]:
     """``/deleteme`` may have deleted a private room since the confirmation was shown."""
-    rooms = await read_rooms(services, form.rooms)
+    rooms = await directory.read_rooms(services, form.rooms)
     if not rooms:
         raise HTTPException(404, "No room matches any more.")
     return [room for room in form.rooms if room in rooms]
@@ -97,7 +94,7 @@ def _read_changes(form: ActionForm) -> Values:
     for limit in LIMITS:
         text = getattr(form, limit)
         if text:
-            changes[limit] = parse_limit(text)
+            changes[limit] = limits.parse_limit(text)
     if form.plan:
         changes["plan"] = None if form.plan == "none" else form.plan
     if not changes:

@@ -21,15 +21,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from bot.quotas import Quota, QuotaExceededError
 from bot.settings import Settings
 from bot.web.assets import AssetFolder
-from bot.web.console.access import (
-    Grant,
-    close_session,
-    open_session,
-    read_grant,
-    require_navigation,
-)
-from bot.web.console.actions import run_action
-from bot.web.console.queries import ActionForm, parse
+from bot.web.console import access, actions, queries
 from bot.web.console.rendering import Trends, hash_style, load_templates
 from bot.web.console.views import Context, Views
 from bot.web.streams import EventStreams
@@ -101,7 +93,7 @@ class Console:
         send = partial(_send_with_headers, send, self._headers)
         try:
             if request.method != "GET" and not scope["path"].endswith("/sign-out"):
-                read_grant(self._key, request).require_write_access()
+                access.read_grant(self._key, request).require_write_access()
             await self._router(scope, receive, send)
         except Exception as error:  # noqa: BLE001 - ``_explain`` logs bugs
             problem = _explain(error)
@@ -117,13 +109,13 @@ class Console:
     def _render_problem(self, status: int, detail: str, method: str) -> str:
         return self._render("problem.html", problem=HTTPException(status, detail), method=method)
 
-    async def _authenticate(self, request: Request) -> Grant:
-        grant = read_grant(self._key, request)
+    async def _authenticate(self, request: Request) -> access.Grant:
+        grant = access.read_grant(self._key, request)
         self._requests.spend(grant.issued_ms)
         await self._refuse_revoked(grant)
         return grant
 
-    async def _refuse_revoked(self, grant: Grant) -> None:
+    async def _refuse_revoked(self, grant: access.Grant) -> None:
         if await is_link_revoked(self._services, grant.issued_ms):
             raise HTTPException(401, "Your link was revoked.")
 
@@ -136,24 +128,24 @@ class Console:
     async def _open_session(self, request: Request) -> Response:
         """Exchange the Authorization header, which other sites can't send, for a cookie."""
         token = request.headers.get("authorization", "").removeprefix("Bearer ")
-        grant = Grant.from_token(self._key, token)
+        grant = access.Grant.from_token(self._key, token)
         self._requests.spend(grant.issued_ms)
         with suppress(*SERVER_ERRORS):  # the next page checks again, and explains the outage
             await self._refuse_revoked(grant)
-        return open_session(token, is_https=self._is_https)
+        return access.open_session(token, is_https=self._is_https)
 
     async def _sign_out(self, request: Request) -> Response:
         """Ask for confirmation. Then revoke the link, because the cookie is a copy of it."""
         grant = await self._authenticate(request)
         if request.method != "POST":
-            require_navigation(request)
+            access.require_navigation(request)
             form_token = grant.to_form_token(self._key)
             return HTMLResponse(self._render("sign_out.html", grant=grant, form_token=form_token))
         fields = QueryParams(await request.body())
         grant.check_form_token(self._key, fields.get("form_token", ""))
         await revoke_link(self._services, Operator(grant.name, "console"), grant.issued_ms)
         response = HTMLResponse(self._render("sign_out.html"))
-        close_session(response)
+        access.close_session(response)
         return response
 
     async def _show(self, template: str, view: View, request: Request) -> Response:
@@ -167,7 +159,7 @@ class Console:
         return self._streams.respond(grant.issued_ms, events)
 
     async def _render_events(
-        self, template: str, view: View, parameters: QueryParams, grant: Grant
+        self, template: str, view: View, parameters: QueryParams, grant: access.Grant
     ) -> AsyncGenerator[str, None]:
         """Yield the page's live HTML as server-sent events while the link is valid."""
         trends = Trends()
@@ -190,7 +182,7 @@ class Console:
     async def _show_confirmation(self, request: Request) -> Response:
         grant = await self._authenticate(request)
         grant.require_write_access()
-        require_navigation(request)
+        access.require_navigation(request)
         context = await self._views.read_confirmation(request.query_params)
         context["form_token"] = grant.to_form_token(self._key)
         return HTMLResponse(self._render("confirm.html", grant=grant, **context))
@@ -199,8 +191,8 @@ class Console:
         grant = await self._authenticate(request)
         fields = QueryParams(await request.body())
         grant.check_form_token(self._key, fields.get("form_token", ""))
-        form = parse(ActionForm, fields)
-        await run_action(self._services, Operator(grant.name, "console"), form)
+        form = queries.parse(queries.ActionForm, fields)
+        await actions.run_action(self._services, Operator(grant.name, "console"), form)
         if form.verb in {Verb.REDRIVE, Verb.DELETE_DEAD}:
             return RedirectResponse("dead", 303)
         if len(form.rooms) == 1:

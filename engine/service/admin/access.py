@@ -13,8 +13,7 @@ from engine.game.model import Ban, Room
 from engine.game.request_id import is_shown_outside_chat
 from engine.service.core.context import Services
 from engine.service.core.requests import Request
-from engine.store.bans import find_bans
-from engine.store.rooms import find_chat_settings
+from engine.store import bans as ban_store, rooms
 
 AskIfAdmin = Callable[[], Awaitable[bool | None]]
 """Checks whether the sender is a chat admin. Returns None if the check fails."""
@@ -55,12 +54,12 @@ async def check_access(services: Services, request: Request) -> None:
     if request.location.is_private:
         return
     async with services.database.reading() as sql:
-        settings = await find_chat_settings(sql, request.location.chat_ref)
+        settings = await rooms.find_chat_settings(sql, request.location.chat_ref)
         if settings is None:
             return
         bans: Collection[Ban] = ()
         if request.account_ref is not None:
-            bans = await find_bans(sql, settings.chat, request.account_ref)
+            bans = await ban_store.find(sql, settings.chat, request.account_ref)
     check_bans_and_topic(request, settings.only_thread, bans)
 
 

@@ -9,20 +9,7 @@ from engine.ids import ChatId
 from engine.service.core.context import Outcome, Services
 from engine.service.core.requests import Request, run_room_command
 from engine.service.core.work import UnitOfWork
-from engine.store.bans import (
-    delete_ban,
-    delete_ended_bans,
-    delete_mutes,
-    find_bans,
-    hash_account,
-    list_ignored,
-    save_departure,
-    save_ignored,
-    save_mute,
-)
-from engine.store.daily import delete_member
-from engine.store.players import find_player
-from engine.store.rooms import find_chat_id, lock_chat
+from engine.store import bans as ban_store, daily, players, rooms
 
 MAX_IGNORED: Final = 200
 """Per chat."""
@@ -38,11 +25,11 @@ async def ignore(services: Services, request: Request, account: Account) -> Outc
 
 async def add_ignored(work: UnitOfWork, room: Room, account: Account) -> None:
     """Ignore an account in all topics of a locked room's chat, and stop listing its dailies."""
-    await lock_chat(work.sql, room.chat)
-    if len(await list_ignored(work.sql, room.chat)) >= MAX_IGNORED:
+    await rooms.lock_chat(work.sql, room.chat)
+    if len(await ban_store.list_ignored(work.sql, room.chat)) >= MAX_IGNORED:
         raise RefusedError(Reason.TOO_MANY_IGNORED, wanted=MAX_IGNORED)
-    await save_ignored(work.sql, room.chat, account, work.now_ms)
-    await delete_member(work.sql, room.chat_ref, account.account_ref)
+    await ban_store.save_ignored(work.sql, room.chat, account, work.now_ms)
+    await daily.delete_member(work.sql, room.chat_ref, account.account_ref)
 
 
 async def record_mute(
@@ -50,9 +37,9 @@ async def record_mute(
 ) -> None:
     """Save or extend a mute. Without ``ends_ms``, it lasts until ``forget_ban``."""
     async with services.database.transaction() as sql:
-        chat = await find_chat_id(sql, chat_ref)
+        chat = await rooms.find_chat_id(sql, chat_ref)
         if chat is not None:
-            await save_mute(sql, chat, account_ref, services.clock.now_ms(), ends_ms)
+            await ban_store.save_mute(sql, chat, account_ref, services.clock.now_ms(), ends_ms)
 
 
 async def record_departure(services: Services, chat_ref: int, account_ref: int) -> None:
@@ -61,37 +48,37 @@ async def record_departure(services: Services, chat_ref: int, account_ref: int) 
     Nothing is stored about people who never played.
     """
     async with services.database.transaction() as sql:
-        player = await find_player(sql, account_ref)
-        chat = await find_chat_id(sql, chat_ref)
+        player = await players.find(sql, account_ref)
+        chat = await rooms.find_chat_id(sql, chat_ref)
         if player is None or chat is None:
             return
-        await save_departure(sql, chat, account_ref, services.clock.now_ms())
-        await delete_member(sql, chat_ref, account_ref)
+        await ban_store.save_departure(sql, chat, account_ref, services.clock.now_ms())
+        await daily.delete_member(sql, chat_ref, account_ref)
     await services.redis.publish(redis_keys.DEPARTED_PLAYERS, player)
 
 
 async def read_departure_ms(services: Services, chat: ChatId, account_ref: int) -> int | None:
     """Return when a player left a chat, or None if no departure is known."""
     async with services.database.reading() as sql:
-        bans = await find_bans(sql, chat, account_ref)
+        bans = await ban_store.find(sql, chat, account_ref)
     return bans.get(Ban.DEPARTED)
 
 
 async def forget_ban(services: Services, chat_ref: int, account_ref: int, ban: Ban) -> None:
     async with services.database.transaction() as sql:
-        chat = await find_chat_id(sql, chat_ref)
+        chat = await rooms.find_chat_id(sql, chat_ref)
         if chat is not None:
-            await delete_ban(sql, chat, hash_account(account_ref), ban)
+            await ban_store.delete(sql, chat, ban_store.hash_account(account_ref), ban)
 
 
 async def forget_all_mutes(services: Services, chat_ref: int) -> None:
     async with services.database.transaction() as sql:
-        chat = await find_chat_id(sql, chat_ref)
+        chat = await rooms.find_chat_id(sql, chat_ref)
         if chat is not None:
-            await delete_mutes(sql, chat)
+            await ban_store.delete_mutes(sql, chat)
 
 
 async def forget_ended_bans(services: Services) -> None:
     """Forget old departures, and timed mutes, whose end Telegram doesn't report."""
     async with services.database.autocommit() as sql:
-        await delete_ended_bans(sql, services.clock.now_ms())
+        await ban_store.delete_ended_bans(sql, services.clock.now_ms())

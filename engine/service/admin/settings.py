@@ -21,13 +21,7 @@ from engine.service.admin.pause import (
 from engine.service.core.context import Outcome, Services
 from engine.service.core.requests import OUTBOX_CAP, Request, run_room_command
 from engine.service.core.work import UnitOfWork
-from engine.store.bans import IgnoredPlayer, delete_ban, hash_account, list_ignored
-from engine.store.daily import read_player_zone
-from engine.store.digests import change_digest_time
-from engine.store.players import find_player, save_chosen_zone, save_player
-from engine.store.records import read_time_zone
-from engine.store.rooms import find_chat_settings, update_chat
-from engine.store.rounds import RoundPlayer, find_account_in_room, list_players_of_newest_round
+from engine.store import bans, daily, digests, players as player_store, records, rooms, rounds
 
 _MENU_CAP: Final = OUTBOX_CAP + 50
 """Above the usual cap: admins need the menu to stop members who have filled the outbox."""
@@ -46,28 +40,30 @@ class SettingsView:
     default_size: str | None
     only_admins_start: bool
     only_thread: int | None
-    ignored: tuple[IgnoredPlayer, ...]
-    players: tuple[RoundPlayer, ...]
+    ignored: tuple[bans.IgnoredPlayer, ...]
+    players: tuple[rounds.RoundPlayer, ...]
 
 
 async def read_settings(services: Services, room: Room, page: MenuPage) -> SettingsView:
     """Read what a page needs. A private chat shows the time zone of its player's dailies."""
     async with services.database.reading() as sql:
-        settings = await find_chat_settings(sql, room.chat_ref)
+        settings = await rooms.find_chat_settings(sql, room.chat_ref)
         assert settings is not None  # noqa: S101 - every room has a chat
         time_zone = settings.time_zone
         if room.is_private:
-            player = await find_player(sql, room.chat_ref)
+            player = await player_store.find(sql, room.chat_ref)
             if player is not None:
-                time_zone = await read_player_zone(sql, player)
-        ignored = await list_ignored(sql, room.chat)
+                time_zone = await daily.read_player_zone(sql, player)
+        ignored = await bans.list_ignored(sql, room.chat)
         players = []
         if page.setting is Setting.IGNORE:
-            players = await list_players_of_newest_round(sql, room.id, _MAX_LISTED_PLAYERS)
+            players = await rounds.list_players_of_newest_round(sql, room.id, _MAX_LISTED_PLAYERS)
         pause = await read_pause(sql, room)
     ignored_hashes = {each.account_hash for each in ignored}
     not_ignored = [
-        each for each in players if hash_account(each.account.account_ref) not in ignored_hashes
+        each
+        for each in players
+        if bans.hash_account(each.account.account_ref) not in ignored_hashes
     ]
     return SettingsView(
         location=room.location,
@@ -117,27 +113,31 @@ async def _apply_choice(work: UnitOfWork, request: Request, room: Room, choice: 
         case Setting.IGNORE:
             await _ignore_player(work, room, PlayerId(value))
         case Setting.UNIGNORE:
-            await delete_ban(sql, room.chat, value, Ban.IGNORED)
+            await bans.delete(sql, room.chat, value, Ban.IGNORED)
         case Setting.LANGUAGE:
-            await update_chat(sql, room.chat, language=value, is_language_chosen=room.is_private)
+            await rooms.update_chat(
+                sql, room.chat, language=value, is_language_chosen=room.is_private
+            )
         case Setting.ZONE:
             await _change_zone(work, request, room, value)
         case Setting.DIGEST:
             hour = None if value == OFF else int(value)
-            await change_digest_time(sql, room.chat, work.now_ms, digest_hour=hour)
+            await digests.change_time(sql, room.chat, work.now_ms, digest_hour=hour)
         case Setting.SIZE:
-            await update_chat(sql, room.chat, default_size=None if value == OFF else value)
+            await rooms.update_chat(sql, room.chat, default_size=None if value == OFF else value)
         case Setting.STARTERS:
-            await update_chat(sql, room.chat, only_admins_start=value != OFF)
+            await rooms.update_chat(sql, room.chat, only_admins_start=value != OFF)
         case Setting.TOPIC:
-            await update_chat(sql, room.chat, only_thread=None if value == OFF else room.thread)
+            await rooms.update_chat(
+                sql, room.chat, only_thread=None if value == OFF else room.thread
+            )
 
 
 async def _change_zone(work: UnitOfWork, request: Request, room: Room, time_zone: str) -> None:
-    await change_digest_time(work.sql, room.chat, work.now_ms, time_zone=time_zone)
+    await digests.change_time(work.sql, room.chat, work.now_ms, time_zone=time_zone)
     if room.is_private and request.account is not None:
-        player = await save_player(work.sql, request.account, work.services.ids.mint)
-        await save_chosen_zone(work.sql, player, time_zone)
+        player = await player_store.save(work.sql, request.account, work.services.ids.mint)
+        await player_store.save_chosen_zone(work.sql, player, time_zone)
 
 
 async def _change_pause(work: UnitOfWork, request: Request, room: Room, choice: Choice) -> None:
@@ -148,14 +148,14 @@ async def _change_pause(work: UnitOfWork, request: Request, room: Room, choice: 
     if choice.value == HOUR:
         ends_ms = work.now_ms + HOUR_MS
     elif choice.value == MORNING:
-        time_zone = await read_time_zone(work.sql, room.id)
+        time_zone = await records.read_time_zone(work.sql, room.id)
         ends_ms = find_next_hour_ms(work.now_ms, MORNING_HOUR, time_zone)
     is_forum = choice.setting is Setting.PAUSE_ALL
     await start_pause(work, request, room, ends_ms, is_forum=is_forum)
 
 
 async def _ignore_player(work: UnitOfWork, room: Room, player: PlayerId) -> None:
-    account = await find_account_in_room(work.sql, room.id, player)
+    account = await rounds.find_account_in_room(work.sql, room.id, player)
     if account is None:
         raise RefusedError(Reason.STALE_MENU)
     await add_ignored(work, room, account)

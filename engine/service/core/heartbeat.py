@@ -10,8 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from engine import redis_keys
-from engine.ids import NODES
+from engine import ids, redis_keys
 from engine.lanes import RedisClient
 from engine.service.core.metrics import Metrics
 
@@ -71,13 +70,13 @@ class Heartbeat:
         """
         if self.record.roles:
             self.record.events["start"] = now_ms + _MINUTE_MS
-        for _ in range(NODES):
+        for _ in range(ids.NODES):
             count = await write_even_if_full(self._redis, "INCR", redis_keys.NODE_COUNTER)
-            node = int(count) % NODES
+            node = int(count) % ids.NODES
             if await self.write(node, now_ms, "NX"):
                 return node
         raise RuntimeError(
-            f"all {NODES} node numbers are leased: stop some processes, or wait a minute"
+            f"all {ids.NODES} node numbers are leased: stop some processes, or wait a minute"
         )
 
     async def write(self, node: int, now_ms: int, *options: str) -> bool:
@@ -155,7 +154,7 @@ def _keep_recent(by_minute: dict[str, dict[str, int]], now_ms: int) -> dict[str,
 
 
 async def read_records(redis: RedisClient) -> list[Record]:
-    texts: Any = await redis.mget([redis_keys.heartbeat(node) for node in range(NODES)])
+    texts: Any = await redis.mget([redis_keys.heartbeat(node) for node in range(ids.NODES)])
     return [Record(**json.loads(text)) for text in texts if text is not None]
 
 

@@ -3,8 +3,7 @@
 from engine.game.messages import BoardUpdate
 from engine.service.core.context import Services
 from engine.service.core.work import unit_of_work
-from engine.store.outbox import delete_all_messages, oldest_message_ms
-from engine.store.rounds import find_playing_rooms
+from engine.store import outbox, rounds
 
 
 async def renew_boards(services: Services) -> int:
@@ -13,8 +12,8 @@ async def renew_boards(services: Services) -> int:
     A restored backup contains messages that were already delivered. Return the number of boards.
     """
     async with unit_of_work(services) as work:
-        await delete_all_messages(work.sql)
-        rooms = await find_playing_rooms(work.sql, work.now_ms)
+        await outbox.delete_all_messages(work.sql)
+        rooms = await rounds.find_playing_rooms(work.sql, work.now_ms)
         for room in rooms:
             work.send(room, BoardUpdate(is_new=True))
     return len(rooms)
@@ -23,4 +22,4 @@ async def renew_boards(services: Services) -> int:
 async def read_oldest_message_ms(services: Services) -> int | None:
     """Return when the oldest unsent message was written, or None if the outbox is empty."""
     async with services.database.reading() as sql:
-        return await oldest_message_ms(sql)
+        return await outbox.oldest_message_ms(sql)

@@ -14,14 +14,8 @@ from dataclasses import dataclass, field
 import structlog
 
 from engine import redis_keys
-from engine.game.messages import (
-    AdminAction,
-    BoardUpdate,
-    Message,
-    OutgoingMessage,
-    RoundOver,
-    SettingsMenu,
-)
+from engine.game import messages
+from engine.game.messages import Message
 from engine.game.model import ListedGuess, Room
 from engine.game.request_id import RequestId
 from engine.ids import MESSAGE, MessageId, RoomId
@@ -29,7 +23,7 @@ from engine.lanes import REDIS_ERRORS, Submission
 from engine.service.core.context import Services
 from engine.service.core.errors import describe_error
 from engine.service.core.limits import split_for_sync, sync_limits
-from engine.store.outbox import add_messages
+from engine.store import outbox
 from engine.store.statements import Connection
 
 _log = structlog.get_logger(__name__)
@@ -51,9 +45,9 @@ class UnitOfWork:
     """Whether a reveal, a new board or a menu moves its chat ahead of other chats."""
     on_commit: Callable[[], None] | None = None
     """Runs before any call to Redis."""
-    stored_messages: list[OutgoingMessage] = field(default_factory=list)
+    stored_messages: list[messages.OutgoingMessage] = field(default_factory=list)
     """Messages that the caller has inserted itself, to save a statement. They are enqueued too."""
-    new_messages: list[OutgoingMessage] = field(default_factory=list)
+    new_messages: list[messages.OutgoingMessage] = field(default_factory=list)
 
     @property
     def now_ms(self) -> int:
@@ -62,14 +56,14 @@ class UnitOfWork:
     def send(self, room: Room, content: Message, reply_to: int | None = None) -> None:
         """Add a message to the outbox. An ``AdminAction`` also adds a board update."""
         self.new_messages.append(self.create_message(room, content, reply_to))
-        if isinstance(content, AdminAction):
-            self.send(room, BoardUpdate(), reply_to)
+        if isinstance(content, messages.AdminAction):
+            self.send(room, messages.BoardUpdate(), reply_to)
 
     def create_message(
         self, room: Room, content: Message, reply_to: int | None = None
-    ) -> OutgoingMessage:
+    ) -> messages.OutgoingMessage:
         message_id = MessageId(self.services.ids.mint(MESSAGE))
-        return OutgoingMessage(message_id, room.chat, room.thread, content, reply_to)
+        return messages.OutgoingMessage(message_id, room.chat, room.thread, content, reply_to)
 
     def mark_changed(self, room_ids: Iterable[RoomId]) -> None:
         """Use this if the pauses or limits of rooms may have changed."""
@@ -93,7 +87,7 @@ async def unit_of_work(
     async with transaction as sql:
         work = UnitOfWork(services, sql)
         yield work
-        await add_messages(sql, work.new_messages, work.now_ms)
+        await outbox.add_messages(sql, work.new_messages, work.now_ms)
     if work.on_commit is not None:
         work.on_commit()
     await _publish(work)
@@ -124,4 +118,6 @@ async def _enqueue_messages(work: UnitOfWork) -> None:
 
 
 def _goes_first(content: Message) -> bool:
-    return isinstance(content, RoundOver | SettingsMenu) or content == BoardUpdate(is_new=True)
+    return isinstance(
+        content, messages.RoundOver | messages.SettingsMenu
+    ) or content == messages.BoardUpdate(is_new=True)

@@ -2,21 +2,12 @@
 
 from typing import Final
 
-from engine.game.days import day_of, local_day_of
+from engine.game import days, streaks
 from engine.game.messages import DailyStandings
 from engine.game.model import Account, Ban, ChatLocation
-from engine.game.streaks import measure_streaks
 from engine.service.core.chats import reopen_chat
 from engine.service.core.context import Services
-from engine.store.bans import find_bans
-from engine.store.daily import (
-    list_solved_days,
-    read_member_results,
-    save_member,
-)
-from engine.store.digests import schedule_digest
-from engine.store.players import save_player
-from engine.store.rooms import find_chat_settings, lock_chat, lock_room_at
+from engine.store import bans, daily, digests, players, rooms
 
 MAX_NAMED_PLAYERS: Final = 20
 """In a digest, and in the answer to /today."""
@@ -29,13 +20,13 @@ async def join_group(services: Services, location: ChatLocation, account: Accoun
     """
     now_ms = services.clock.now_ms()
     async with services.database.chat_transaction(location.chat_ref) as sql:
-        room = await lock_room_at(sql, location, services.ids.mint)
-        await lock_chat(sql, room.chat)  # an admin may be ignoring the player just now
-        if Ban.IGNORED in await find_bans(sql, room.chat, account.account_ref):
+        room = await rooms.lock_at(sql, location, services.ids.mint)
+        await rooms.lock_chat(sql, room.chat)  # an admin may be ignoring the player just now
+        if Ban.IGNORED in await bans.find(sql, room.chat, account.account_ref):
             return
-        player = await save_player(sql, account, services.ids.mint)
-        await save_member(sql, room, player, now_ms)
-        await schedule_digest(sql, room.chat, now_ms)
+        player = await players.save(sql, account, services.ids.mint)
+        await daily.save_member(sql, room, player, now_ms)
+        await digests.schedule(sql, room.chat, now_ms)
     if room.is_unreachable:
         await reopen_chat(services, room.chat_ref, moves_boards=False)
 
@@ -44,11 +35,11 @@ async def read_standings(services: Services, location: ChatLocation) -> DailySta
     """Read who has solved the code of a group's local date."""
     now_ms = services.clock.now_ms()
     async with services.database.reading() as sql:
-        group = await find_chat_settings(sql, location.chat_ref)
+        group = await rooms.find_chat_settings(sql, location.chat_ref)
         if group is None:
-            return DailyStandings(day_of(now_ms), solved=0, best=(), streak=0)
-        today = local_day_of(now_ms, group.time_zone)
-        results = await read_member_results(sql, group.chat, today, MAX_NAMED_PLAYERS)
-        solved_days = await list_solved_days(sql, group.chat)
-    streak = measure_streaks(solved_days, today).current
+            return DailyStandings(days.day_of(now_ms), solved=0, best=(), streak=0)
+        today = days.local_day_of(now_ms, group.time_zone)
+        results = await daily.read_member_results(sql, group.chat, today, MAX_NAMED_PLAYERS)
+        solved_days = await daily.list_solved_days(sql, group.chat)
+    streak = streaks.measure_streaks(solved_days, today).current
     return DailyStandings(today, results.solved, results.best, streak)

@@ -10,7 +10,7 @@ from engine.ids import RoomId
 from engine.lanes import GroupStats, Partitions, Stats
 from engine.service.core.context import Services
 from engine.service.play.intake import GuessPayload
-from engine.store.search import find_first_rooms
+from engine.store import search
 
 LATE_MS: Final = 30_000
 """``deploy/prometheus/alerts.yml`` has the same threshold."""
@@ -75,5 +75,5 @@ async def find_rooms_of_chats(services: Services, chats: Iterable[GroupStats]) -
     if not chat_refs:
         return {}
     async with services.database.reading() as sql:
-        rooms = await find_first_rooms(sql, chat_refs.values())
+        rooms = await search.find_first_rooms(sql, chat_refs.values())
     return {group: rooms[ref] for group, ref in chat_refs.items() if ref in rooms}

@@ -9,7 +9,7 @@ from typing import Final
 from engine.game.operations import Action, Operator, Verb
 from engine.ids import ACTION, ActionId
 from engine.service.core.context import Services
-from engine.store.history import has_action_since, save_action
+from engine.store import history
 
 _ALL_LINKS: Final = "all console links"
 
@@ -26,7 +26,7 @@ async def revoke_link(services: Services, operator: Operator, issued_ms: int) ->
 
 async def is_link_revoked(services: Services, issued_ms: int) -> bool:
     async with services.database.reading() as sql:
-        return await has_action_since(sql, [_ALL_LINKS, _name_link(issued_ms)], issued_ms)
+        return await history.has_action_since(sql, [_ALL_LINKS, _name_link(issued_ms)], issued_ms)
 
 
 def _name_link(issued_ms: int) -> str:
@@ -37,4 +37,4 @@ async def _save(services: Services, operator: Operator, target: str, at_ms: int)
     action_id = ActionId(services.ids.mint(ACTION))
     action = Action(Verb.REVOKE, target, before={}, after={})
     async with services.database.transaction() as sql:
-        await save_action(sql, action_id, at_ms, operator, action)
+        await history.save_action(sql, action_id, at_ms, operator, action)

@@ -10,8 +10,8 @@ from redis.asyncio import Redis
 from sqlalchemy import select
 
 from engine.service.workers import maintenance
+from engine.store import players
 from engine.store.database import Database
-from engine.store.players import find_player
 from engine.store.tables import metadata
 from tests.bot.conftest import RunBot
 from tests.bot.telegram.guessing import (
@@ -59,7 +59,7 @@ async def test_deleted_player_leaves_no_trace_in_sql_or_redis(
         await private.wait_for("best so far")
         async with open_database(bot) as database:
             async with database.reading() as sql:
-                player = await find_player(sql, zelda.id)
+                player = await players.find(sql, zelda.id)
             traces = ("Zelda", str(zelda.id), str(player))
             stored = await _dump(database, redis)
             assert all(text in stored for text in traces)

@@ -12,7 +12,7 @@ from engine.service.core.chats import close_chat, move_chat, reopen_chat
 from engine.service.core.context import Services
 from engine.service.core.directory import register_player, register_room
 from engine.service.daily.groups import join_group
-from engine.store.rounds import update_round
+from engine.store import rounds
 from engine.store.tables import chats, players, rooms
 from tests.engine.service.daily.playing import private_chat
 from tests.support.room import ANA, Room, score_all
@@ -73,7 +73,7 @@ async def test_guess_counts_while_its_daily_moves_to_another_topic(services: Ser
     daily = await private.round()
     await private.post(await private.secret())
     async with services.database.transaction() as sql:
-        await update_round(sql, daily.id, room=topic.id)  # as /today does there
+        await rounds.update(sql, daily.id, room=topic.id)  # as /today does there
         scoring = asyncio.create_task(score_all(services))
         await wait_until_blocked(services)
     await scoring

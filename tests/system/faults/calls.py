@@ -24,8 +24,10 @@ from weakref import WeakKeyDictionary
 
 import greenlet  # type: ignore[import-untyped]
 from redis.asyncio.client import Pipeline, PubSub
-from redis.exceptions import ConnectionError as RedisConnectionError
-from redis.exceptions import TimeoutError as RedisTimeoutError
+from redis.exceptions import (
+    ConnectionError as RedisConnectionError,
+    TimeoutError as RedisTimeoutError,
+)
 from sqlalchemy import Engine
 from sqlalchemy.engine.default import DefaultDialect
 

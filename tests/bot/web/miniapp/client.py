@@ -13,17 +13,15 @@ from playwright.async_api import Page
 
 from engine.game.days import day_of
 from engine.game.messages import OutgoingMessage
-from engine.game.model import Account, Round
-from engine.game.model import Room as Model
+from engine.game.model import Account, Room as Model, Round
 from engine.game.request_id import RequestId
 from engine.game.rules import DAILY, count_points, draw
 from engine.game.themes import THEMES
 from engine.ids import JobId
 from engine.service.core.context import Services
 from engine.service.workers.delivery import Sent
+from engine.store import guesses, players
 from engine.store.daily import DailyResult, add_code, add_result
-from engine.store.guesses import GuessRecord, add_guesses
-from engine.store.players import save_player
 from tests.support.room import ANA, BEN, Room
 
 
@@ -120,11 +118,11 @@ async def add_many_guesses(room: Room) -> None:
     """Add 600 guesses by Ben, which is more than the Mini App receives."""
     round_ = await room.round()
     async with room.services.database.transaction() as sql:
-        ben = await save_player(sql, BEN, room.services.ids.mint)
+        ben = await players.save(sql, BEN, room.services.ids.mint)
         codes = round_.secret[::-1]
         points = count_points(round_.secret, codes)
         records = [
-            GuessRecord(
+            guesses.GuessRecord(
                 JobId(f"JOB{n:011}"),
                 round_.id,
                 ben,
@@ -136,14 +134,14 @@ async def add_many_guesses(room: Room) -> None:
             )
             for n in range(600)
         ]
-        await add_guesses(sql, records)
+        await guesses.add(sql, records)
 
 
 async def add_past_dailies(services: Services, *guess_counts: int) -> None:
     """Record Ana's recent dailies from their guess counts. 0 means not played."""
     today = day_of(services.clock.now_ms())
     async with services.database.transaction() as sql:
-        ana = await save_player(sql, ANA, services.ids.mint)
+        ana = await players.save(sql, ANA, services.ids.mint)
         for days_ago, count in enumerate(reversed(guess_counts), start=1):
             theme = THEMES["fruits"]
             day = today - days_ago

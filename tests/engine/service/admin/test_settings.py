@@ -23,8 +23,8 @@ from engine.service.daily.groups import read_standings
 from engine.service.play.intake import GuessIntake
 from engine.service.play.seals import explain_seal
 from engine.service.privacy import accept_deletion
+from engine.store import rounds
 from engine.store.daily import read_player_zone
-from engine.store.rounds import find_round
 from tests.engine.service.daily.playing import play_from, private_chat
 from tests.engine.service.test_privacy import press_delete
 from tests.support.room import ANA, BEN, MIRA, Room, or_refusal, score_all, unsent
@@ -129,7 +129,7 @@ async def test_starter_who_never_guesses_can_be_ignored_until_the_next_round(roo
     assert await room.post("/newgame", BEN) is Outcome.IGNORED
     await room.post("/newgame")
     async with room.services.database.reading() as sql:
-        forgotten = await find_round(sql, previous.id)
+        forgotten = await rounds.find(sql, previous.id)
     assert forgotten is not None
     assert forgotten.opened_by is None
 

@@ -12,7 +12,7 @@ from engine.service.core.directory import register_player, register_room
 from engine.service.daily.digests import write_digest
 from engine.service.daily.groups import join_group
 from engine.service.daily.rounds import report_time_zone
-from engine.store.digests import change_digest_time, find_due_chats
+from engine.store import digests
 from tests.support.room import Room, score_all
 
 
@@ -55,7 +55,7 @@ async def change_digest(group: Room, **changes: str | int | None) -> None:
     services = group.services
     room = await register_room(services, group.location)
     async with services.database.transaction() as sql:
-        await change_digest_time(sql, room.chat, services.clock.now_ms(), **changes)
+        await digests.change_time(sql, room.chat, services.clock.now_ms(), **changes)
 
 
 async def play(services: Services, account: Account, wrong_guesses: int = 0) -> None:
@@ -77,6 +77,6 @@ async def play_from(group: Room, account: Account, wrong_guesses: int = 0) -> No
 
 async def write_all_due_digests(services: Services) -> None:
     async with services.database.reading() as sql:
-        due = await find_due_chats(sql, services.clock.now_ms(), 100)
+        due = await digests.find_due_chats(sql, services.clock.now_ms(), 100)
     for chat in due:
         await write_digest(services, chat)

@@ -12,7 +12,7 @@ from engine.service.core.directory import register_player
 from engine.service.core.requests import Request
 from engine.service.play.intake import GuessIntake
 from engine.service.workers.scoring import score_guesses
-from engine.store.rounds import update_round
+from engine.store import rounds
 from tests.engine.service.play.test_marks import play, send, spell
 from tests.support.room import ANA, BEN, Room, claim, score_all, unsent
 
@@ -50,7 +50,7 @@ async def test_guess_is_in_time_if_the_bot_received_it_before_the_deadline(room:
     await submit(room, replace(room.press(ANA), received_ms=deadline_ms - 1), "abef")
     await send(room, "abcd", BEN)
     async with services.database.transaction() as sql:
-        await update_round(sql, (await room.round()).id, deadline_ms=deadline_ms)
+        await rounds.update(sql, (await room.round()).id, deadline_ms=deadline_ms)
     await score_all(services)
     assert {answer.outcome for answer in await room.messages(GuessResult)} == {"best", "late"}
 
