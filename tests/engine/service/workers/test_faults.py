@@ -87,7 +87,7 @@ async def test_commands_in_a_locked_room_occupy_one_connection(services: Service
     (room,) = await open_rooms(services, 1)
     async with locking(room):
         commands = asyncio.gather(
-            *(room.post("/newgame") for _ in range(30)), return_exceptions=True
+            *(room.post("/endgame") for _ in range(30)), return_exceptions=True
         )
         assert await wait_until(count_waiting, "a command waits") == 1
         assert await Room(services, -2).post("/newgame") is Outcome.ACCEPTED
