@@ -1,4 +1,4 @@
-"""The one Bot API client of a process."""
+"""The Bot API client. Each process has only one."""
 
 from telegram import Bot
 

@@ -47,7 +47,8 @@ class Members:
             return True
         if not await self._look_up(chat_ref, account_ref):
             return True
-        await forget_ban(services, chat_ref, account_ref, Ban.DEPARTED)  # the return had no update
+        # The player has rejoined, and Telegram sent no update about it.
+        await forget_ban(services, chat_ref, account_ref, Ban.DEPARTED)
         return False
 
     async def _ask_if_member(self, chat_ref: int, account_ref: int) -> bool | None:

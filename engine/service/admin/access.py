@@ -20,7 +20,10 @@ AskIfAdmin = Callable[[], Awaitable[bool | None]]
 
 
 async def check_admin(services: Services, request: Request, ask_if_admin: AskIfAdmin) -> None:
-    """Admins pass in every topic, and even if they are ignored, so that they can undo both."""
+    """Refuse a sender who is not an admin.
+
+    Admins pass even outside the game's topic or while ignored, so that they can undo both settings.
+    """
     is_admin = await ask_if_admin()
     if not is_admin:
         await check_not_ignored(services, request)

@@ -170,5 +170,8 @@ async def read_processes(redis: RedisClient, now_ms: int | None = None) -> Proce
 
 
 async def write_even_if_full(redis: RedisClient, command: str, key: str, *values: str | int) -> Any:
-    """Run a small write that a full Redis would refuse. Only a running process can drain it."""
+    """Run a small write even if Redis is out of memory.
+
+    Otherwise no process could start, and only a running process can free the memory.
+    """
     return await redis.register_script(_WRITE_IF_FULL)([key], [command, *values])

@@ -1,4 +1,4 @@
-"""Acts on the outbox as a whole. To send a message, see ``work``."""
+"""Operations on the whole outbox. To send a single message, use ``UnitOfWork.send``."""
 
 from engine.game.messages import BoardUpdate
 from engine.service.core.context import Services

@@ -21,7 +21,7 @@ async def join_group(services: Services, location: ChatLocation, account: Accoun
     now_ms = services.clock.now_ms()
     async with services.database.chat_transaction(location.chat_ref) as sql:
         room = await rooms.lock_at(sql, location, services.ids.mint)
-        await rooms.lock_chat(sql, room.chat)  # an admin may be ignoring the player just now
+        await rooms.lock_chat(sql, room.chat)  # wait for a concurrent /ignore
         if Ban.IGNORED in await bans.find(sql, room.chat, account.account_ref):
             return
         player = await players.save(sql, account, services.ids.mint)
