@@ -111,8 +111,7 @@ class EmbeddedValkey:
                 return
 
     def _start(self, binary: Path, lock: int) -> subprocess.Popen[bytes]:
-        method = "prctl" if sys.platform == "linux" else "stdin"
-        command = [sys.executable, "-I", "-S", str(_GUARD), method, str(os.getpid()), str(binary)]
+        command = end_with_this_process(str(binary))
         for name, value in self._options.items():
             command += [f"--{name}", value]
         command += ["--unixsocket", self.url.removeprefix("unix://")]
@@ -144,6 +143,12 @@ class EmbeddedValkey:
         """Return the path and the last lines of the server's log, for an error message."""
         lines = self._log.read_text(errors="replace").splitlines()[-5:]
         return f"its log {self._log} ends: {' | '.join(lines) or '(empty)'}"
+
+
+def end_with_this_process(*command: str) -> list[str]:
+    """Wrap a command so that it ends even if this process is killed. Its stdin must be a pipe."""
+    method = "prctl" if sys.platform == "linux" else "stdin"
+    return [sys.executable, "-I", "-S", str(_GUARD), method, str(os.getpid()), *command]
 
 
 def save_snapshot(data_dir: Path, url: str) -> Path:

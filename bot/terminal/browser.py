@@ -28,13 +28,13 @@ async def offer_miniapp(services: Services, session: ChatSession, name: str) -> 
             address = await stack.enter_async_context(serve(_PORT))
         except ProgramError:  # another game has the port
             address = await stack.enter_async_context(serve(port=0))
-        _open_browser(address)
+        show(f"You can play in a browser, too, as the same player: {address}")
+        open_browser(address)
         await asyncio.Event().wait()
 
 
-def _open_browser(address: str) -> None:
-    """Print the URL, and open it in a browser if there is a display."""
-    show(f"You can play in a browser, too, as the same player: {address}")
+def open_browser(address: str) -> None:
+    """Open a loopback URL if there is a display. Over SSH, explain how to reach it."""
     connection = os.environ.get("SSH_CONNECTION")
     if connection is not None:
         port = urlsplit(address).port

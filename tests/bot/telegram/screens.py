@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import html
-import re
 from base64 import b64encode
 from collections.abc import Sequence
 from functools import partial
@@ -18,6 +17,7 @@ from pydantic import SecretStr
 from bot.cli.serve import serve_telegram
 from bot.settings import Settings
 from bot.texts.render import Renderer
+from demo.chat import STATIC, draw, list_visible
 from engine.game.model import Round
 from engine.game.themes import THEMES
 from tests.bot.telegram.guessing import (
@@ -28,33 +28,13 @@ from tests.bot.telegram.guessing import (
     tap,
 )
 from tests.support.browser import SCREENS, fill_screens, open_browser
-from tests.support.fake_telegram import Chat, FakeTelegram, Message, User
+from tests.support.fake_telegram import Chat, FakeTelegram, User
 from tests.support.room import make_daily_guesses
 from tests.support.waiting import wait_until
 
-STYLE: Final = Path(__file__).with_suffix(".css").read_text(encoding="utf-8")
+STYLE: Final = (STATIC / "chat.css").read_text() + Path(__file__).with_suffix(".css").read_text()
 _KEYBOARD: Final = " ".join((*THEMES["fruits"].emoji, *THEMES["animals"].emoji))
 _PLAYERS: Final = {"en": ("Ana", "Ben", "Mira"), "ar": ("لينا", "عمر", "Sam")}
-_TIME: Final = re.compile(r"<tg-time[^>]*>(.*?)</tg-time>")
-
-
-def draw(message: Message, viewer: User) -> str:
-    """A message with its buttons, as a client shows them."""
-    content = _TIME.sub(r"\1", message.html) or html.escape(message.text)
-    if message.reply_to:
-        content = f"<cite>{html.escape(message.reply_to.text)}</cite>{content}"
-    if message.sender and message.sender is not viewer:
-        content = f"<h6>{html.escape(message.sender.first_name)}</h6>{content}"
-    rows = [
-        "".join(
-            f'<a class="{button.get("style", "")}">{html.escape(button["text"])}</a>'
-            for button in row
-        )
-        for row in message.keyboard
-    ]
-    kind = "mine" if message.sender is viewer else "buttons" if rows else ""
-    buttons = "".join(f"<nav>{row}</nav>" for row in rows)
-    return f'<section class="{kind}"><article>{content}</article>{buttons}</section>'
 
 
 async def take(
@@ -74,9 +54,7 @@ async def take(
     ``has_keyboard``: draw them as a small phone shows them while its emoji keyboard is open.
     ``is_small``: draw them at that phone's height, without a keyboard.
     """
-    messages = [
-        message for message in chat.messages.values() if message.text and not message.is_deleted
-    ][-last:]
+    messages = list_visible(chat)[-last:]
     title, members = (chat.title, f"{len(chat.members) - 1} members, 1 bot")
     if chat.kind == "private":
         title, members = "Codemojex", "bot"
@@ -89,7 +67,7 @@ async def take(
     if is_small:
         footer = "<footer class=closed></footer>"
     await page.set_content(
-        f"<!doctype html><meta charset=utf-8><style>{STYLE}</style>"
+        f"<!doctype html><meta charset=utf-8><style>{STYLE}</style><body class=chat>"
         f"<header>{html.escape(title)}<small>{members}</small></header>{aside}"
         f"<main>{''.join(draw(message, viewer) for message in messages)}</main>{footer}"
     )

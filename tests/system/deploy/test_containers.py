@@ -32,7 +32,10 @@ DEFAULTS: Final = {
 def test_compose_file_is_valid() -> None:
     command = [sys.executable, "-m", "check_jsonschema", "--builtin-schema", "vendor.compose-spec"]
     done = subprocess.run(
-        [*command, ROOT / "docker-compose.yml"], check=False, capture_output=True, text=True
+        [*command, ROOT / "docker-compose.yml", ROOT / "demo/compose.yml"],
+        check=False,
+        capture_output=True,
+        text=True,
     )
     assert done.returncode == 0, done.stdout + done.stderr
 
@@ -59,6 +62,17 @@ def test_load_test_has_its_own_data_and_talks_only_to_the_simulator() -> None:
     assert settings["CODEMOJEX_TELEGRAM_API"] == f"http://{command[command.index('--listen') + 1]}"
     assert settings["TELEGRAM_TOKEN"] == FakeTelegram().token
     assert settings["COMPOSE_PROJECT_NAME"] != "codemojex"
+
+
+def test_demo_needs_no_settings_and_runs_the_same_servers_on_loopback() -> None:
+    text = (ROOT / "demo/compose.yml").read_text()
+    demo = yaml.safe_load(text)["services"]
+    assert "$" not in text
+    assert demo["bot"]["environment"]["TELEGRAM_TOKEN"] == FakeTelegram().token
+    for server in ("valkey", "postgres"):
+        assert demo[server]["image"] == SERVICES[server]["image"]
+    for service in demo.values():
+        assert all(port.startswith("127.0.0.1:") for port in service.get("ports", ()))
 
 
 def test_mounted_files_exist() -> None:

@@ -1,0 +1,59 @@
+# The demo on PostgreSQL with two workers. It needs no token, ignores .env and keeps no data.
+#
+#   docker compose -f demo/compose.yml up --build     then open http://127.0.0.1:8000
+
+name: codemojex-demo
+
+x-program: &program
+  image: codemojex-demo
+  pull_policy: never # the service `migrate` builds it
+  init: true
+  environment:
+    TELEGRAM_TOKEN: 4242:FAKE-token-that-opens-nothing-at-all-00
+    CODEMOJEX_TELEGRAM_API: http://demo:8081
+    CODEMOJEX_CALLS_PER_SECOND: 0
+    CODEMOJEX_LISTEN: 0.0.0.0:8080
+    CODEMOJEX_LOG_LEVEL: warning
+    REDIS_URL: redis://valkey:6379/0
+    DATABASE_URL: postgresql://codemojex:demo@postgres:5432/codemojex
+  depends_on:
+    migrate: {condition: service_completed_successfully}
+    valkey: {condition: service_healthy}
+
+services:
+  demo:
+    <<: *program
+    entrypoint: [python, -m, demo, --compose]
+    working_dir: /src
+    volumes: ["./:/src/demo:ro", "../tests:/src/tests:ro"]
+    ports: ["127.0.0.1:8000:8000"]
+
+  bot:
+    <<: *program
+    command: [bot]
+    ports: ["127.0.0.1:8001:8080"] # the console
+
+  worker:
+    <<: *program
+    command: [worker]
+    scale: 2
+
+  migrate:
+    <<: *program
+    build: {context: .., dockerfile: deploy/Dockerfile}
+    command: [migrate]
+    depends_on:
+      postgres: {condition: service_healthy}
+
+  valkey:
+    image: valkey/valkey:9.1.2
+    command: [valkey-server, --appendonly, "yes", --save, "", --loglevel, warning]
+    tmpfs: [/data]
+    healthcheck: {test: [CMD, valkey-cli, -e, ping], interval: 1s, retries: 60}
+
+  postgres:
+    image: postgres:18.6
+    environment: {POSTGRES_USER: codemojex, POSTGRES_DB: codemojex, POSTGRES_PASSWORD: demo}
+    tmpfs: [/var/lib/postgresql]
+    attach: false
+    healthcheck: {test: [CMD, pg_isready, --host, 127.0.0.1], interval: 1s, retries: 60}

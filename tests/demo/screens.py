@@ -1,0 +1,30 @@
+"""Takes the picture of the demo during a real flood: ``make screens``."""
+
+import asyncio
+import tempfile
+from pathlib import Path
+
+from playwright.async_api import expect
+
+from tests.demo.test_demo import press, read_secret, run_demo
+from tests.support.browser import SCREENS, open_browser
+
+
+async def photograph(home: Path) -> None:
+    async with run_demo(home) as url, open_browser() as browser:
+        page = await browser.new_page(viewport={"width": 1_180, "height": 780})
+        await page.goto(url)
+        await expect(page.get_by_role("log")).to_contain_text("Round 1")
+        await page.get_by_role("switch", name="Flood another room").click()
+        await expect(page.locator("#flood-left")).to_have_text("1:31", timeout=60_000)
+        await page.get_by_role("button", name="Pause all scoring").click()
+        await expect(page.locator("#flood-left")).to_contain_text("1:0")
+        for emoji in read_secret(home)[:2]:
+            await press(page, emoji)
+            await expect(page.locator("#toast")).to_contain_text(emoji)
+        await page.screenshot(path=SCREENS / "demo.png")
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as folder:
+        asyncio.run(photograph(Path(folder)))

@@ -1,0 +1,97 @@
+"""``make demo``, as a stranger uses it in a browser."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import signal
+import sqlite3
+import sys
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, closing
+from pathlib import Path
+from typing import Final
+
+import psutil
+from playwright.async_api import Page, expect
+
+from engine.game.themes import THEMES
+from tests.support.browser import open_browser
+
+ROOT: Final = Path(__file__).parents[2]
+
+
+@asynccontextmanager
+async def run_demo(home: Path) -> AsyncIterator[str]:
+    """Yield the page's URL. Ctrl-C must then leave no process and no file behind."""
+    real_settings = {"TELEGRAM_TOKEN": "1:real", "DATABASE_URL": "postgresql://real.invalid/bot"}
+    (home / ".env").write_text("REDIS_URL=redis://real.invalid")
+    inherited = {name: value for name, value in os.environ.items() if "DISPLAY" not in name}
+    demo = await asyncio.create_subprocess_exec(
+        *(sys.executable, "-m", "demo"),
+        cwd=home,
+        env=inherited | real_settings | {"PYTHONPATH": str(ROOT), "TMPDIR": str(home)},
+        stdout=asyncio.subprocess.PIPE,
+    )
+    assert demo.stdout is not None
+    try:
+        url = re.search(r"http://127\.0\.0\.1:\d+/", (await demo.stdout.readline()).decode())
+        assert url is not None
+        children = psutil.Process(demo.pid).children(recursive=True)
+        yield url[0]
+    finally:
+        demo.send_signal(signal.SIGINT)
+        await demo.communicate()
+    assert demo.returncode == 0
+    assert [child for child in children if child.is_running()] == []
+    assert os.listdir(home) == [".env"]  # noqa: PTH208 - ``Path`` methods must not block the loop
+
+
+def read_secret(home: Path) -> tuple[str, ...]:
+    """Return the code of the friends' first round."""
+    (file,) = home.glob("*/.data/telegram/codemojex.sqlite")
+    with closing(sqlite3.connect(file)) as database:
+        (codes,) = database.execute("SELECT secret FROM rounds WHERE size = 'easy'").fetchone()
+    return next(iter(THEMES.values())).emoji_of(codes.split())
+
+
+async def send(page: Page, text: str) -> None:
+    await page.get_by_label("Message").fill(text)
+    await page.get_by_role("button", name="Send", exact=True).click()
+
+
+async def press(page: Page, label: str) -> None:
+    await page.get_by_role("log").get_by_role("button", name=label).last.click()
+
+
+async def test_stranger_plays_a_round_pauses_it_and_floods_another_room(tmp_path: Path) -> None:
+    async with run_demo(tmp_path) as url, open_browser() as browser:
+        page = await browser.new_page()
+        await page.goto(url)
+        chat = page.get_by_role("log")
+        await expect(page.locator("header")).to_contain_text("simulated")
+        await expect(chat).to_contain_text("Round 1")
+        await send(page, "/pause")
+        await expect(chat).to_contain_text("Alex\u2069 paused")
+        await press(page, "Resume")
+        await expect(chat).to_contain_text("resumed")
+
+        await page.get_by_role("switch", name="Flood another room").click()
+        await page.get_by_role("button", name="Pause all scoring").click()
+        await expect(page.locator("#waiting")).to_contain_text("scoring paused")
+        axis_of_backlog = re.compile(r"400|600|,000")
+        await expect(page.locator("#waiting")).to_contain_text(axis_of_backlog)
+        await expect(page.locator("#latency circle").nth(1)).to_be_visible()
+        await page.get_by_role("switch", name="Flood another room").click()
+
+        secret = read_secret(tmp_path)
+        for emoji in secret:
+            await press(page, emoji)
+            await expect(page.locator("#toast")).to_contain_text(emoji)
+        await press(page, "Guess")
+        await expect(chat).to_contain_text("Alex\u2069 cracked it")
+        await press(page, "Today's code")
+        await expect(page.get_by_role("log", name="Private chat")).to_contain_text("6 guesses")
+        await page.goto(f"{url}console")
+        await expect(page.get_by_role("link", name="Flooders")).to_be_visible()
