@@ -56,6 +56,7 @@ async def test_timed_pause_never_lifts_an_operators_pause(
     pass_time(60_000)
     await end_due_pauses(services)
     assert await room.choose(Setting.PAUSE, OFF) == Refusal(Reason.PAUSED_BY_OPERATOR)
+    assert await room.run(room.press(BEN), "/newgame") == Refusal(Reason.PAUSED_BY_OPERATOR)
     assert await score_all(services) == 0
     assert (await room.board()).state == "paused"
     assert "pause_over" not in await list_changes(room)

@@ -113,6 +113,21 @@ async def test_no_command_of_an_ignored_player_gets_an_answer(room: Room) -> Non
     assert await unsent(room.services) == before
 
 
+async def test_ignored_admin_still_changes_the_settings(room: Room) -> None:
+    await room.post("/ignore", replied_to=BEN)
+    await room.post("/settings", BEN)
+    assert await room.messages(SettingsMenu)
+
+
+async def test_refusal_names_the_game_topic_until_topics_are_switched_off(
+    services: Services,
+) -> None:
+    await Room(services, thread=7, has_topics=True).choose(Setting.TOPIC, ON)
+    other = Room(services, thread=8, has_topics=True)
+    assert await other.run(other.press(BEN), "/newgame") == Refusal(Reason.OTHER_TOPIC, thread=7)
+    assert await Room(services).post("/newgame") is Outcome.ACCEPTED
+
+
 async def test_asking_for_a_round_while_one_runs_stores_no_player(room: Room) -> None:
     await room.post("/newgame")
     assert await room.post("/newgame", BEN) is Outcome.ACCEPTED
@@ -195,6 +210,14 @@ async def test_timed_mute_ends_by_itself(room: Room, pass_time: Callable[[int], 
         pass_time(30_000)
         await forget_ended_bans(services)
         assert await tap_guess(room, BEN) is outcome
+
+
+async def test_typed_message_proves_that_a_mute_is_over(room: Room) -> None:
+    await room.post("/newgame")
+    ends_ms = room.services.clock.now_ms() + DAY_MS
+    await record_mute(room.services, room.location.chat_ref, BEN.account_ref, ends_ms)
+    await room.post(await room.wrong(), BEN)
+    assert await score_all(room.services) == 1
 
 
 async def test_menu_has_a_bounded_share_of_an_outbox_that_members_filled(
