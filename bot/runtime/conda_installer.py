@@ -47,4 +47,5 @@ if __name__ == "__main__":
     try:
         asyncio.run(_install(*sys.argv[1:]))
     except Exception as error:  # noqa: BLE001 - rattler's errors have no common base class
-        sys.exit(" ".join(str(error).split()))
+        _, _, root_cause = str(error).rpartition("Caused by:")
+        sys.exit(" ".join(root_cause.split()))

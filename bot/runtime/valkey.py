@@ -199,8 +199,7 @@ def make_data_dir(path: Path) -> None:
 def choose_server(data_dir: Path) -> Path:
     """Return the server for a data directory, and download it if necessary.
 
-    If the download fails, a new directory gets a server from PATH and stays with it, because
-    versions cannot always read each other's files.
+    A directory stays with its first server, because versions cannot always read each other's files.
 
     Raises:
         ProgramError: no server is known to be able to read the directory.
@@ -214,25 +213,38 @@ def choose_server(data_dir: Path) -> Path:
                 "its replacement in CODEMOJEX_VALKEY_SERVER"
             )
         return binary
+    if (data_dir / "appendonlydir").exists():
+        return _require_valkey(data_dir)
+    binary = provide_server()
+    if not VALKEY.is_installed:
+        choice.write_text(f"{binary}\n")
+    return binary
+
+
+def _require_valkey(data_dir: Path) -> Path:
     try:
         return VALKEY.install() / "valkey-server"
     except InstallError as error:
-        problem = f"cannot download Valkey ({error})"
-    if (data_dir / "appendonlydir").exists():
         raise ProgramError(
-            f"{problem}; check the network, or install Valkey {VALKEY.versions} for the data in "
+            f"{error}; check the network, or install Valkey {VALKEY.versions} for the data in "
             f"{data_dir} (`sudo apt install valkey-server`, `brew install valkey`) and set "
             "CODEMOJEX_VALKEY_SERVER=valkey-server"
-        )
-    installed = _find_server_on_path()
-    if installed is None:
+        ) from None
+
+
+def provide_server() -> Path:
+    """Return the server for new data: Valkey, or a server from PATH if the download fails.
+
+    Raises:
+        ProgramError: there is neither.
+    """
+    try:
+        return VALKEY.choose("valkey-server", _find_server_on_path)
+    except InstallError as error:
         raise ProgramError(
-            f"{problem}; check the network, set REDIS_URL, or run `sudo apt install redis-server` "
+            f"{error}; check the network, set REDIS_URL, or run `sudo apt install redis-server` "
             "or `brew install valkey`"
-        )
-    choice.write_text(f"{installed}\n")
-    sys.stderr.write(f"codemojex: {problem}; {data_dir} uses {installed} from now on\n")
-    return installed
+        ) from None
 
 
 def _find_server_on_path() -> Path | None:
@@ -258,8 +270,9 @@ def find_running_valkey(data_dir: Path) -> str | None:
     return None
 
 
-if __name__ == "__main__":  # `make setup` downloads the server ahead of the first start
+if __name__ == "__main__":  # `make setup` tries the download, even if it has failed before
+    VALKEY.fallback.unlink(missing_ok=True)
     try:
-        VALKEY.install()
-    except InstallError as error:
-        sys.stderr.write(f"codemojex: cannot download Valkey ({error}); the start tries again\n")
+        provide_server()
+    except ProgramError as error:
+        sys.stderr.write(f"codemojex: {error}\n")

@@ -20,7 +20,7 @@ from redis.exceptions import RedisError
 
 from bot.errors import ProgramError
 from bot.runtime import valkey, valkey_guard
-from bot.runtime.valkey import EmbeddedValkey, choose_server, find_running_valkey
+from bot.runtime.valkey import EmbeddedValkey, find_running_valkey, provide_server
 from tests.support.waiting import is_running, wait_until
 
 OWNER = """
@@ -89,7 +89,7 @@ async def test_server_exits_on_a_full_disk_and_recovers_once_space_is_freed(
     tmp_path: Path,
 ) -> None:
     binary = tmp_path / "server"  # unlike a size limit, a full disk sends no signal
-    binary.write_text(f"#!/bin/sh\ntrap '' XFSZ\nexec '{choose_server(tmp_path)}' \"$@\"\n")
+    binary.write_text(f"#!/bin/sh\ntrap '' XFSZ\nexec '{provide_server()}' \"$@\"\n")
     binary.chmod(0o700)
     with EmbeddedValkey(tmp_path / "data", binary=binary) as server:
         limits = 1, resource.RLIM_INFINITY
@@ -97,7 +97,7 @@ async def test_server_exits_on_a_full_disk_and_recovers_once_space_is_freed(
             server, lambda pid: resource.prlimit(pid, resource.RLIMIT_FSIZE, limits)
         )
         assert "AOF" in (tmp_path / "data" / "valkey.log").read_text()
-    with EmbeddedValkey(tmp_path / "data") as server:
+    with EmbeddedValkey(tmp_path / "data", binary=provide_server()) as server:
         assert answered <= await read_keys(server)
 
 

@@ -72,10 +72,10 @@ def _unpack_downloads(folder: Path) -> Iterator[Path]:
         cache = Path(name)
         (cache / "lists/partial").mkdir(parents=True)
         (cache / "archives/partial").mkdir(parents=True)
-        _run_apt(cache, "update")
+        _run_apt(cache, "update", "--error-on=any")
         yield cache
-        for package in cache.glob("archives/*.deb"):
-            run_installer("dpkg-deb", "--extract", package, folder)
+        for package in cache.rglob("*.deb"):
+            run_installer("dpkg-deb", "--extract", package, folder, cwd=folder)
 
 
 def _run_apt(cache: Path, *arguments: str) -> None:
@@ -85,4 +85,4 @@ def _run_apt(cache: Path, *arguments: str) -> None:
         "--option=Debug::NoLocking=1",
         "--option=Acquire::Languages=none",
     ]
-    run_installer("apt-get", "-qq", *options, *arguments, cwd=cache / "archives")
+    run_installer("apt-get", "-qq", *options, *arguments, cwd=cache)

@@ -23,7 +23,7 @@ def _write_lock(package: CondaPackage) -> None:
         platforms=[LOCKED_PLATFORM, "noarch"],
         virtual_packages=oldest_system,
     )
-    records = asyncio.run(solution)
+    records = asyncio.run(asyncio.wait_for(solution, timeout=300))
     lines = []
     for record in sorted(records, key=lambda record: record.file_name):
         assert record.sha256 is not None, f"conda-forge lists no hash for {record.file_name}"

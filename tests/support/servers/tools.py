@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from functools import cache, partial
 from importlib.metadata import version
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Final, TypeVar
 
 import pytest
@@ -26,7 +25,7 @@ from bot.runtime.programs import (
     read_version,
     run_installer,
 )
-from bot.runtime.valkey import choose_server
+from bot.runtime.valkey import provide_server
 from tests.support.servers import debian
 
 T = TypeVar("T")
@@ -52,7 +51,7 @@ class Missing:
     reason: str
 
     def __str__(self) -> str:
-        return f"{self.name} is not installed and its download failed ({self.reason})"
+        return f"{self.name} is not installed ({self.reason})"
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,13 +100,14 @@ def _download_chromium(folder: Path) -> None:
 
 def _download_with_playwright(folder: Path) -> str | None:
     """Return what went wrong, or None. Playwright's own errors are stack traces."""
-    playwright = ["env", f"PLAYWRIGHT_BROWSERS_PATH={folder}", sys.executable, "-m", "playwright"]
+    playwright = [f"PLAYWRIGHT_BROWSERS_PATH={folder}", sys.executable, "-m", "playwright"]
+    download = ["env", f"TMPDIR={folder}", *playwright, "install", "--only-shell", "chromium"]
     try:
-        run_installer(*playwright, "install", "--only-shell", "chromium")
+        run_installer(*download, cwd=folder)
     except InstallError:
         return "`playwright install` failed too"
     try:
-        run_installer(*playwright, "screenshot", "about:blank", folder / "trial.png")
+        run_installer("env", *playwright, "screenshot", "about:blank", "trial.png", cwd=folder)
     except InstallError:
         return "Playwright's build does not start, try `playwright install-deps`"
     return None
@@ -164,18 +164,18 @@ def provide_postgres() -> Path:
     if own := find_named_program("CODEMOJEX_TEST_POSTGRES"):
         return own.resolve().parent
     try:
-        return POSTGRES.install()
+        return POSTGRES.choose("postgres", _find_installed_postgres).parent
     except InstallError as error:
-        problem = f"cannot download PostgreSQL ({error})"
+        raise ProgramError(
+            f"{error}; check the network, or run `sudo apt install postgresql` or "
+            "`brew install postgresql`"
+        ) from None
+
+
+def _find_installed_postgres() -> Path | None:
     debian_servers = Path("/usr/lib/postgresql").glob("*/bin/postgres")
     path = shutil.which("postgres") or max(debian_servers, default=None)
-    if path is None:
-        raise ProgramError(
-            f"{problem}; check the network, or run `sudo apt install postgresql` or "
-            "`brew install postgresql`"
-        )
-    sys.stderr.write(f"codemojex: {problem}; tests use {path}\n")
-    return Path(path).resolve().parent
+    return Path(path).resolve() if path else None
 
 
 def find_named_program(variable: str) -> Path | None:
@@ -189,14 +189,9 @@ def find_named_program(variable: str) -> Path | None:
     return Path(path)
 
 
-def _provide_valkey() -> Path:
-    with TemporaryDirectory() as data_dir:
-        return choose_server(Path(data_dir))
-
-
 def _provide_all() -> None:
     providers: list[Callable[[], object]] = [
-        _provide_valkey,
+        provide_server,
         provide_postgres,
         provide_redis_7,
         provide_promtool,

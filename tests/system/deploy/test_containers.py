@@ -12,8 +12,7 @@ from typing import Any, Final
 import yaml
 from dotenv import dotenv_values
 
-from bot.runtime.programs import read_version
-from bot.runtime.valkey import EmbeddedValkey, choose_server
+from bot.runtime.valkey import VALKEY, EmbeddedValkey
 from bot.settings import PREFIX, Settings
 from tests.support.fake_telegram import FakeTelegram
 
@@ -98,7 +97,7 @@ def test_valkey_is_as_durable_as_the_embedded_server(tmp_path: Path) -> None:
     # conda-forge publishes patch releases later than the official image.
     tag = SERVICES["valkey"]["image"].partition(":")[2]
     major, minor, _patch = tag.split(".")
-    assert f"v={major}.{minor}." in read_version(choose_server(tmp_path))
+    assert f"/valkey-server-{major}.{minor}." in VALKEY.lock.read_text()
 
 
 def test_example_has_only_known_settings_and_no_secrets() -> None:
