@@ -72,8 +72,7 @@ def _split_url(address: str) -> sa.URL:
         if url.database and _is_usable(url):
             return url.set(drivername=driver)
     raise ValueError(
-        "write it as postgresql://USER:PASSWORD@HOST:5432/NAME or sqlite:////ABSOLUTE/PATH/FILE, "
-        "with %40 for an @ in the password"
+        "write it as postgresql://USER:PASSWORD@HOST:5432/NAME or sqlite:////ABSOLUTE/PATH/FILE"
     )
 
 
@@ -83,8 +82,7 @@ def _is_usable(url: sa.URL) -> bool:
     for hosts in url.normalized_query.get("host", ()):
         if any(_has_bad_port(host) for host in hosts.split(",")):
             return False
-    # An @ here means that part of the password ended up in the address, which is logged.
-    return "@" not in f"{url.host}/{url.database}"
+    return True
 
 
 def _has_bad_port(host: str) -> bool:

@@ -100,7 +100,13 @@ async def test_no_proxy_bypasses_the_proxy(
 
 
 @pytest.mark.parametrize(
-    "proxy", ["socks4://bot:hunter2@host:1", "socks5://host", "http://bot:hunter2/@host:1"]
+    "proxy",
+    [
+        "socks4://bot:hunter2@host:1",
+        "socks5://host",
+        "http://bot:hunter2/@host:1",
+        "http://bot:12/hunter2@host:1",
+    ],
 )
 async def test_unusable_proxy_is_refused_without_its_password(
     telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch, proxy: str
