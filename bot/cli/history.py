@@ -3,7 +3,7 @@
 from dataclasses import asdict
 from typing import Annotated, Final
 
-from bot.cli.servers import ROOM_ARGUMENT, AsJson, parse_room, print_result, run_on_servers
+from bot.cli.servers import ROOM_ARGUMENT, AsJson, print_result, run_on_servers
 from bot.texts.operators import format_time, format_values
 from engine.game.operations import HistoryEntry
 from engine.service.operators.status import read_history
@@ -13,8 +13,6 @@ _MAX_ROWS: Final = 100
 
 def history(room: Annotated[str | None, ROOM_ARGUMENT] = None, *, as_json: AsJson = False) -> None:
     """Show the last 100 actions of operators, in all rooms or in one room."""
-    if room is not None:
-        parse_room(room)
     entries = run_on_servers(lambda services: read_history(services, _MAX_ROWS, room))
     entries.reverse()
     data = [asdict(entry) for entry in entries]
