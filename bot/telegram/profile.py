@@ -4,6 +4,7 @@ https://core.telegram.org/bots/api#botcommandscope
 """
 
 import asyncio
+import hashlib
 from collections.abc import Awaitable, Callable
 from typing import Final
 
@@ -20,6 +21,12 @@ _COMMANDS_BY_SCOPE: Final[dict[str, list[Command | Query]]] = {
     BotCommandScope.ALL_PRIVATE_CHATS: list_commands(Menu.PLAYERS, Menu.ADMINS, Menu.PRIVATE),
     BotCommandScope.ALL_CHAT_ADMINISTRATORS: list_commands(Menu.PLAYERS, Menu.ADMINS),
 }
+
+OUR_DESCRIPTIONS: Final = """
+    a95d7664 ed5aa962 7d4ddfcf a3715870 5ebaa855 a13173f9 cdc9ecd1 08063746
+    0179f80c 53a1e8f9 f64283b8 e97f587b a4fc9fd6 978865d9 67b19b25
+""".split()  # noqa: SIM905 - a list would take a line for each
+"""The hash of every description that any version has published. Never remove one."""
 
 _log = structlog.get_logger(__name__)
 
@@ -78,21 +85,26 @@ async def _publish_text(
     read: Callable[[str], Awaitable[str]],
     write: Callable[[str, str], Awaitable[bool]],
 ) -> None:
-    """Set a description where the owner has written none.
+    """Set or update a description, unless the owner has written it.
 
     If the owner wrote the default description, remove our translations: they would hide it.
     """
-    english = TRANSLATIONS[ENGLISH][key]
-    default = await read("")
-    has_own_default = default not in {"", english}
+    has_own_default = _is_written_by_owner(await read(""), key)
     for language, sentences in TRANSLATIONS.items():
         language_code = _to_language_code(language)
         published = await read(language_code)
-        if has_own_default:
-            if published == sentences[key]:
-                await write("", language_code)
-        elif published in {"", english} and published != sentences[key]:
-            await write(sentences[key], language_code)
+        wanted = "" if has_own_default else sentences[key]
+        if published != wanted and not _is_written_by_owner(published, key):
+            await write(wanted, language_code)
+
+
+def _is_written_by_owner(text: str, key: str) -> bool:
+    is_current = any(text == sentences[key] for sentences in TRANSLATIONS.values())
+    return bool(text) and not is_current and hash_description(text) not in OUR_DESCRIPTIONS
+
+
+def hash_description(text: str) -> str:
+    return hashlib.sha256(text.strip().encode()).hexdigest()[:8]
 
 
 def _to_language_code(language: str) -> str:

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import pytest
 from telegram import Bot
 
-from bot.telegram.profile import BotProfile
+from bot.telegram.profile import OUR_DESCRIPTIONS, BotProfile, hash_description
 from bot.texts.translations import TRANSLATIONS
 from tests.support.fake_telegram import FakeTelegram
 
@@ -49,3 +49,24 @@ async def test_descriptions_of_the_owner_stay(telegram: FakeTelegram, profile: B
     assert texts["short_description", "es"] == "Mío"
     assert texts["short_description", "ru"] == TRANSLATIONS["ru"]["short_description"]
     assert (texts["description", ""], texts["description", "ru"]) == ("Mine", "")
+
+
+async def test_reworded_descriptions_replace_those_of_an_earlier_version(
+    telegram: FakeTelegram, profile: BotProfile, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await profile.publish()
+    reworded = {
+        language: {**TRANSLATIONS[language], "description": f"New in {language}"}
+        for language in ("en", "ru")
+    }
+    monkeypatch.setattr("bot.telegram.profile.TRANSLATIONS", reworded)
+    await profile.publish()
+    assert telegram.descriptions["description", ""] == "New in en"
+    assert telegram.descriptions["description", "ru"] == "New in ru"
+
+
+@pytest.mark.parametrize("key", ["description", "short_description"])
+def test_later_versions_will_recognise_our_descriptions(key: str) -> None:
+    hashes = {hash_description(sentences[key]) for sentences in TRANSLATIONS.values()}
+    missing = hashes.difference(OUR_DESCRIPTIONS)
+    assert not missing, f"add {' '.join(missing)} to OUR_DESCRIPTIONS in bot/telegram/profile.py"
