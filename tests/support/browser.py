@@ -5,18 +5,20 @@ from __future__ import annotations
 import asyncio
 import os
 import tempfile
-from collections.abc import AsyncIterator, Callable, Coroutine
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 from unittest.mock import patch
+from urllib.parse import urlsplit
 
 from playwright.async_api import Browser, BrowserContext, Page, async_playwright, expect
 
 from bot.runtime.logs import configure_logs
 from bot.runtime.startup import redis_server, run_until_signal
 from bot.settings import Settings, load_settings
+from tests.support.servers.hosting import run_nginx
 from tests.support.servers.tools import provide_chromium, require
 from tests.support.waiting import TIMEOUT_S
 
@@ -24,6 +26,7 @@ SCREENS: Final = Path(__file__).parents[2] / "docs" / "screens"
 PHONE: Final[dict[str, Any]] = {"viewport": {"width": 390, "height": 844}, "has_touch": True}
 SHORT_PHONE: Final[dict[str, Any]] = {"viewport": {"width": 360, "height": 600}, "has_touch": True}
 SMALL_PHONE: Final[dict[str, Any]] = {"viewport": {"width": 320, "height": 568}, "has_touch": True}
+LOGIN: Final[dict[str, Any]] = {"http_credentials": {"username": "olga", "password": "hunter2"}}
 HALF_OPEN: Final[dict[str, Any]] = {"viewport": {"width": 320, "height": 400}, "has_touch": True}
 
 
@@ -40,6 +43,19 @@ async def open_browser() -> AsyncIterator[Browser]:
             yield browser
         finally:
             await browser.close()
+
+
+@contextmanager
+def require_password(address: str) -> Iterator[str]:
+    """Yield the address behind nginx with basic authentication, which accepts ``LOGIN``."""
+    upstream = urlsplit(address).netloc
+    with tempfile.NamedTemporaryFile("w", dir="/tmp") as users:
+        print("olga:{PLAIN}hunter2", file=users, flush=True)
+        Path(users.name).chmod(0o644)  # nginx may run as another user
+        rules = f"auth_basic game; auth_basic_user_file {users.name};"
+        rules += f"proxy_set_header Host {upstream}; proxy_pass http://{upstream};"
+        with run_nginx(f"location / {{ {rules} }}") as port:
+            yield address.replace(upstream, f"127.0.0.1:{port}")
 
 
 def fill_screens(play: Callable[[Settings, str, asyncio.Event], Coroutine[Any, Any, None]]) -> None:

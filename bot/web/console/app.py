@@ -24,6 +24,7 @@ from bot.web.assets import AssetFolder
 from bot.web.console import access, actions, queries
 from bot.web.console.rendering import Trends, hash_style, load_templates
 from bot.web.console.views import Context, Views
+from bot.web.credentials import read_credentials
 from bot.web.streams import EventStreams
 from engine.game.operations import Operator, Verb
 from engine.retries import is_set_within, log_outage
@@ -126,8 +127,8 @@ class Console:
         return HTMLResponse(self._sign_in_page)
 
     async def _open_session(self, request: Request) -> Response:
-        """Exchange the Authorization header, which other sites can't send, for a cookie."""
-        token = request.headers.get("authorization", "").removeprefix("Bearer ")
+        """Exchange the token in a header, which other sites can't send, for a cookie."""
+        token = read_credentials(request.headers).removeprefix("Bearer ")
         grant = access.Grant.from_token(self._key, token)
         self._requests.spend(grant.issued_ms)
         with suppress(*SERVER_ERRORS):  # the next page checks again, and explains the outage

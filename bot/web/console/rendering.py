@@ -2,35 +2,39 @@
 
 import base64
 import hashlib
+import time
 from collections import defaultdict, deque
+from collections.abc import Callable
 from typing import Final
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
 
 from bot.texts.operators import format_age, format_time, format_title, format_values
 
-_MAX_POINTS: Final = 60
+_WINDOW_S: Final = 60
 
 
 class Trends:
-    """Recent values for the sparklines on an open page."""
+    """The values of the last minute, for the plots on an open page."""
 
-    def __init__(self) -> None:
-        self._values: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=_MAX_POINTS))
+    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock = clock
+        self._samples: dict[str, deque[tuple[float, int]]] = defaultdict(deque)
 
-    def extend_line(self, figure: str, value: int) -> str:
-        """Add a value, and return the sparkline's SVG points in a 100 by 100 box."""
-        values = self._values[figure]
-        if not values:
-            values.append(value)  # a line needs two points
-        values.append(value)
-        highest = max(1, *values)
+    def extend_line(self, figure: str, value: int) -> list[tuple[float, float]]:
+        """Add a value, and return the points in a 100 by 100 box whose right edge is now."""
+        now_s = self._clock()
+        samples = self._samples[figure]
+        samples.append((now_s, value))
+        while samples[0][0] < now_s - _WINDOW_S:
+            samples.popleft()
+        highest = max(1, *(each for _, each in samples))
         points = []
-        for number, each in enumerate(values):
-            x = 100 * number / (len(values) - 1)
+        for at_s, each in samples:
+            x = 100 - 100 * (now_s - at_s) / _WINDOW_S
             y = 100 - 100 * each / highest
-            points.append(f"{x:.1f},{y:.1f}")
-        return " ".join(points)
+            points.append((round(x, 1), round(y, 1)))
+        return points
 
 
 def load_templates() -> Environment:

@@ -3,11 +3,14 @@
 async function enter() {
   const token = location.hash.slice(1);
   history.replaceState(null, "", location.pathname);
-  const response = await fetch("session", { headers: { authorization: `Bearer ${token}` } });
-  if (response.ok) {
+  const headers = { "x-authorization": `Bearer ${token}` };
+  const response = await fetch("session", { headers }).catch(() => null);
+  const isRefused = response?.status === 401;
+  if (response?.ok) {
     location.replace("./");
   } else {
-    document.getElementById("refusal").hidden = false;
+    document.getElementById("refusal").hidden = !isRefused;
+    document.getElementById("failure").hidden = isRefused;
   }
 }
 

@@ -1,85 +1,93 @@
-"""Saves screenshots of the console during a flood to ``docs/screens``: ``make screens``."""
+"""Saves screenshots of the console to ``docs/screens``: ``make screens``.
+
+The real `codemojex up` runs against the simulated Telegram, in which one chat floods.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import random
+import tempfile
+from collections.abc import Awaitable, Callable
+from functools import partial
+from itertools import product
+from pathlib import Path
+from string import ascii_uppercase
 from typing import Final
 
 from playwright.async_api import Page
+from pydantic import SecretStr
 
-from bot.runtime.startup import database_url, open_services
 from bot.settings import Settings
-from engine.game.model import Account
+from bot.web.console.access import Grant
 from engine.retries import is_set_within
-from engine.service.core.context import Services
-from engine.service.operators import actions
-from engine.service.workers.pool import WorkerPool
-from tests.bot.web.console.client import make_token, open_room, serve_console
-from tests.bot.web.miniapp.client import SilentMessenger
-from tests.support.browser import SCREENS, fill_screens, open_browser
-from tests.support.room import ANA, BEN, MIRA, OLGA, Room, queue_updates
+from tests.bot.telegram.guessing import start_round
+from tests.support.browser import SCREENS, open_browser
+from tests.support.fake_telegram import FakeTelegram
+from tests.support.installation import PORT, Installation
 
 QUIET_TITLES: Final = ("Friday Friends", "Familia 🌻", "Шахматный клуб", "أصدقاء الحي")
-FLOODERS: Final = (Account(4, "Theo"), Account(5, "xX_speed_Xx"), BEN, MIRA)
-WATCHED_S: Final = 30
+NAMES: Final = list(product(("Ana", "Ben", "Mira", "Theo", "Noor", "Luis"), ascii_uppercase))
+CONSOLE: Final = f"http://127.0.0.1:{PORT}/console/"
+FLOOD_PER_S: Final = 120
+WATCHED_S: Final = 62
 
 
-async def keep_guessing(room: Room, account: Account, burst: int, stop: asyncio.Event) -> None:
-    """Send up to ``burst`` guesses at once, about every second."""
-    guess = await room.wrong()
+async def open_chat(
+    telegram: FakeTelegram, bot: Settings, title: str, size: int
+) -> Callable[[], Awaitable[object]]:
+    """Start a round. Return a function that sends a member's wrong guess."""
+    members = [telegram.user(*name) for name in random.sample(NAMES, size)]
+    chat = telegram.supergroup(title, *members)
+    _, wrong = await start_round(bot, chat, members[0])
+    return lambda: chat.send(random.choice(members), wrong)
+
+
+async def keep_guessing(
+    guess: Callable[[], Awaitable[object]], per_s: int, stop: asyncio.Event
+) -> None:
     while not await is_set_within(stop, random.uniform(0.5, 1.5)):
-        count = random.randint(1, burst)
-        await asyncio.gather(*(room.post(guess, account) for _ in range(count)))
+        for _ in range(per_s):
+            await guess()
 
 
-async def keep_tapping(services: Services, room: Room, stop: asyncio.Event) -> None:
-    """Queue updates faster than this stand-in for the bot completes them."""
-    while not stop.is_set():
-        await queue_updates(services, room.location.chat_ref, random.randint(50, 150))
-        jobs = await services.updates.claim(32, 10_000, one_group=True)
-        await is_set_within(stop, 1)
-        await services.updates.complete(jobs)
+async def lower_ceiling(page: Page, title: str) -> None:
+    await page.get_by_role("row", name=title).get_by_role("link", name="Limits").click()
+    await page.get_by_label("Ceiling").fill("1")
+    await page.locator("form.dialog button").click()
 
 
-async def start_chats(services: Services, tasks: asyncio.TaskGroup, stop: asyncio.Event) -> None:
-    flooded, flooded_id = await open_room(services, -1, "Emoji Masters")
-    await actions.set_plan(services, OLGA, "event", {"cap": 50_000, "player_cap": 20_000})
-    await actions.set_room_limits(services, OLGA, flooded_id, {"plan": "event", "ceiling": 2})
-    for account, burst in zip(FLOODERS, (400, 250, 150, 100), strict=True):
-        tasks.create_task(keep_guessing(flooded, account, burst, stop))
-    tapping, _ = await open_room(services, -9, "Quiz night")
-    tasks.create_task(keep_tapping(services, tapping, stop))
-    office, _ = await open_room(services, -2, "Office #random", guesses=14)
-    await office.post("/pause")
-    for number, title in enumerate(QUIET_TITLES):
-        room, _ = await open_room(services, -3 - number, title)
-        tasks.create_task(keep_guessing(room, ANA, 12 - 3 * number, stop))
-
-
-async def take_pictures(page: Page) -> None:
-    await asyncio.sleep(WATCHED_S)  # the charts fill while the console is open
-    await page.screenshot(path=SCREENS / "console.png", full_page=True)
-    await page.get_by_role("link", name="Emoji Masters").click()
-    await asyncio.sleep(WATCHED_S / 2)
-    await page.screenshot(path=SCREENS / "console-room.png", full_page=True)
-
-
-async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) -> None:
-    url = database_url(settings)
-    async with (
-        open_services(settings, redis_url, url, is_migrating=True, roles="bot worker") as services,
-        serve_console(services) as address,
-        open_browser() as browser,
-        asyncio.TaskGroup() as tasks,
-    ):
-        page = await browser.new_page(viewport={"width": 1280, "height": 720})
-        await page.goto(f"{address}enter#{make_token()}")
-        await start_chats(services, tasks, stop)
-        tasks.create_task(WorkerPool(services, SilentMessenger()).run(stop))
-        await take_pictures(page)
+async def photograph(installation: Installation) -> None:
+    stop = asyncio.Event()
+    async with FakeTelegram() as telegram, open_browser() as browser, asyncio.TaskGroup() as tasks:
+        listen = f"127.0.0.1:{PORT}"
+        installation.configure(telegram.url, telegram.token, CODEMOJEX_LISTEN=listen)
+        await asyncio.to_thread(installation.start, "up")
+        bot = Settings.model_construct(
+            telegram_token=SecretStr(telegram.token),
+            database_url=SecretStr(installation.database_url),
+        )
+        start = partial(open_chat, telegram, bot)
+        for title in QUIET_TITLES:
+            guess = await start(title, 4)
+            tasks.create_task(keep_guessing(guess, 1, stop))
+        flood = await start("Emoji Masters", 150)
+        context = await browser.new_context(viewport={"width": 1280, "height": 640})
+        overview = await context.new_page()
+        room = await context.new_page()
+        token = Grant("Olga", is_reader=False, expires_s=2**32).to_token(bot.signing_key)
+        await room.goto(f"{CONSOLE}enter#{token}")
+        await lower_ceiling(room, "Emoji Masters")
+        await overview.goto(CONSOLE)
+        await asyncio.sleep(WATCHED_S / 3)  # the plots fill while the console is open
+        tasks.create_task(keep_guessing(flood, FLOOD_PER_S, stop))
+        await asyncio.sleep(WATCHED_S * 2 / 3)
+        await overview.screenshot(path=SCREENS / "console.png", full_page=True)
+        await room.screenshot(path=SCREENS / "console-room.png", full_page=True)
         stop.set()
+        await asyncio.to_thread(installation.stop)
 
 
 if __name__ == "__main__":
-    fill_screens(photograph)
+    with tempfile.TemporaryDirectory() as home, Installation(Path(home)) as servers:
+        asyncio.run(photograph(servers))
