@@ -59,6 +59,9 @@ class Cluster:
     def __exit__(self, *_: object) -> None:
         self._stack.close()
 
+    def list_primaries(self) -> list[int]:
+        return [port for port in self._nodes if self.execute(port, "ROLE")[0] == "master"]
+
     def find_primary(self, tag: str) -> int:
         """Return the node that has the keys with this hash tag."""
         slot = key_slot(tag.encode())
@@ -73,8 +76,7 @@ class Cluster:
         """Move the keys with this hash tag to another primary, and wait until they are there."""
         slot = key_slot(tag.encode())
         source = self.find_primary(tag)
-        primaries = {port for port in self._nodes if self.execute(port, "ROLE")[0] == "master"}
-        target = min(primaries - {source})
+        target = min(set(self.list_primaries()) - {source})
         target_id = self.execute(target, "CLUSTER", "MYID")
         self.execute(source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target_id)
         self._wait_for_all(lambda _: self.find_primary(tag) == target)

@@ -17,11 +17,11 @@ from sqlalchemy import select
 
 from bot.settings import Settings, load_settings
 from engine.store.tables import guesses
-from tests.bot.telegram.guessing import open_database, read_round, start_round
-from tests.support.fake_telegram import FakeTelegram
+from tests.bot.telegram.guessing import live_boards, open_database, read_round, start_round, tap
+from tests.support.fake_telegram import Chat, FakeTelegram, User
 from tests.support.http import open_http
 from tests.support.installation import PORT, Installation
-from tests.support.waiting import wait_until
+from tests.support.waiting import TIMEOUT_S, wait_until
 
 _PATIENCE_MS: Final = 60_000
 _SETTINGS: Final = {
@@ -79,6 +79,19 @@ class Drill:
         await self._check_counts()
         return max(task.result() for task in playing)
 
+    async def tap_in_all_chats(self) -> User:
+        """Let a new player tap two emoji in each chat."""
+        chats = [player.chat for player in self._players]
+        user = chats[0].telegram.user("Zelda")
+        await asyncio.gather(*(_tap_two_emoji(chat, user) for chat in chats))
+        return user
+
+    async def delete_account(self, user: User) -> None:
+        chat = self._players[0].chat
+        await chat.send(user, "/deleteme")
+        press = await chat.press(user, await chat.wait_for("Shall I delete"), "Delete my data")
+        assert "I've deleted your name" in await asyncio.wait_for(press.answer, TIMEOUT_S)
+
     async def _wait_for_answers(self) -> None:
         """Wait until each chat has got three more answers."""
         goals = {player: len(player.answered) + 3 for player in self._players}
@@ -97,18 +110,24 @@ class Drill:
             assert Counter(request_ids.scalars()) == sent
 
 
+async def _tap_two_emoji(chat: Chat, user: User) -> None:
+    emoji = live_boards(chat)[-1].labels[:2]
+    toast = await tap(chat, user, *emoji)
+    assert all(each in toast for each in emoji)
+
+
 class _Player:
     """The only player of a group. ``answered`` has the request IDs of the answered guesses."""
 
     def __init__(self, telegram: FakeTelegram, number: int) -> None:
         self._user = telegram.user(f"Player {number}")
-        self._chat = telegram.supergroup(f"Room {number}", self._user)
+        self.chat = telegram.supergroup(f"Room {number}", self._user)
         self._wrong_guesses: Iterator[str] = iter(())
         self.answered: list[str] = []
 
     async def open_round(self, settings: Settings) -> None:
-        secret, _ = await start_round(settings, self._chat, self._user, "normal 60")
-        round_ = await read_round(settings, self._chat)
+        secret, _ = await start_round(settings, self.chat, self._user, "normal 60")
+        round_ = await read_round(settings, self.chat)
         keys = round_.theme.emoji_of(round_.keyboard)
         rows = map("".join, itertools.permutations(keys, round_.size.places))
         self._wrong_guesses = (row for row in rows if row != secret)
@@ -118,13 +137,13 @@ class _Player:
         longest_s = 0.0
         while not stop.is_set():
             guess = next(self._wrong_guesses)
-            is_answered = partial(self._shows, guess, len(self._chat.sent))
+            is_answered = partial(self._shows, guess, len(self.chat.sent))
             sent_at = time.monotonic()
-            message = await self._chat.send(self._user, guess)
+            message = await self.chat.send(self._user, guess)
             await wait_until(is_answered, "a guess is answered", _PATIENCE_MS, poll_ms=20)
             longest_s = max(longest_s, time.monotonic() - sent_at)
-            self.answered.append(f"{self._chat.id}:{message.id}")
+            self.answered.append(f"{self.chat.id}:{message.id}")
         return longest_s
 
     def _shows(self, guess: str, first_message: int) -> bool:
-        return any(guess in sent.text for sent in self._chat.sent[first_message:])
+        return any(guess in sent.text for sent in self.chat.sent[first_message:])

@@ -157,7 +157,7 @@ async def score_is_shown_by_the_next_press(case: Case) -> Count:
     ana = group.owner
     _, wrong = await start_round(case.shared.bot, group, ana)
     (board,) = live_boards(group)
-    missed_score = redis_keys.missed_score(ana.id)
+    missed_score = redis_keys.missed_score(group.id, ana.id)
     redis = case.shared.services.redis
     await tap(group, ana, *[label for label in board.labels if label not in wrong][:4])
     case.fail_next_call(group)
