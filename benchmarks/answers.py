@@ -65,7 +65,7 @@ async def _open_rounds(database: Database, chats: Sequence[Chat]) -> dict[Chat, 
     for chat in chats:
         await chat.wait_for("Be the first")
     async with database.reading() as sql:
-        rooms = await room_store.find_many(sql, [(chat.id, 0) for chat in chats])
+        rooms = await room_store.find_rooms(sql, [(chat.id, 0) for chat in chats])
         rounds = await round_store.find_open(sql, [room.id for room in rooms.values()])
     await database.close()
     guesses = {}

@@ -129,7 +129,7 @@ class Group:
 
     async def _read_round(self) -> Round:
         async with self._database.reading() as sql:
-            rooms = await room_store.find_many(sql, [(self.chat.id, 0)])
+            rooms = await room_store.find_rooms(sql, [(self.chat.id, 0)])
             round_ = await newest_round(sql, rooms[self.chat.id, 0].id)
         assert round_ is not None
         return round_

@@ -91,7 +91,7 @@ class _Load:
             await chat.send(chat.owner, "/newgame classic 1440")
         await telegram.updates.wait_until_acknowledged()
         async with database.reading() as sql:
-            rooms = await room_store.find_many(sql, [(chat.id, 0) for chat in chats])
+            rooms = await room_store.find_rooms(sql, [(chat.id, 0) for chat in chats])
             rounds = await round_store.find_open(sql, [room.id for room in rooms.values()])
         codes = {chat: rounds[rooms[chat.id, 0].id] for chat in chats}
         wrong = {
