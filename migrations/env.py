@@ -78,3 +78,5 @@ else:
         _run_command()
     except ProgramError as error:
         sys.exit(f"codemojex: {error}")
+    except OSError as error:
+        sys.exit(f"codemojex: cannot use the database ({error}); start it, or correct DATABASE_URL")
