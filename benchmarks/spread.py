@@ -19,7 +19,7 @@ from tests.support.installation import Installation
 from tests.support.servers.cluster import Cluster
 from tests.support.waiting import wait_until
 
-_PARTITION_COUNTS: Final = (3, 8)
+_PARTITION_COUNTS: Final = (1, 3, 8)
 _ROOMS: Final = 200
 _PRESSES_PER_GUESS: Final = 6
 
@@ -37,7 +37,7 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
             yield Figure(f"{title}: a press, CPU of node {number}", cost_us, "us")
         total_us = sum(costs_us)
         yield Figure(f"{title}: a press, CPU of all nodes", total_us, "us")
-        yield Figure(f"{title}: the busiest node", max(costs_us) / total_us * 100, "%", aim="50")
+        yield Figure(f"{title}: share of the busiest node", max(costs_us) / total_us * 100, "%")
 
 
 async def _tap(
