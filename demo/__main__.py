@@ -81,8 +81,7 @@ def find_free_address(port: int = 0) -> str:
         return find_free_address()
 
 
-async def run_alone(stop: asyncio.Event) -> None:
-    asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, stop.set)
+async def run_alone() -> None:
     async with AsyncExitStack() as stack:
         home = Path(stack.enter_context(TemporaryDirectory(prefix="codemojex-demo-")))
         telegram = await stack.enter_async_context(FakeTelegram(is_unlimited=True))
@@ -93,21 +92,17 @@ async def run_alone(stop: asyncio.Event) -> None:
         redis_url = find_running_valkey(settings.data_dir)
         assert redis_url is not None  # noqa: S101 - the bot is ready
         settings = settings.model_copy(update={"redis_url": SecretStr(redis_url)})
-        await serve_page(settings, telegram, find_free_address(_PORT), console_address, stop)
+        await serve_page(settings, telegram, find_free_address(_PORT), console_address)
 
 
-async def run_in_compose(stop: asyncio.Event) -> None:
+async def run_in_compose() -> None:
     everywhere = "0.0.0.0"  # noqa: S104 - Compose publishes the page only on the host's loopback
     async with FakeTelegram(8081, host=everywhere, is_unlimited=True) as telegram:
-        await serve_page(load_settings(), telegram, f"{everywhere}:{_PORT}", "127.0.0.1:8001", stop)
+        await serve_page(load_settings(), telegram, f"{everywhere}:{_PORT}", "127.0.0.1:8001")
 
 
 async def serve_page(
-    settings: Settings,
-    telegram: FakeTelegram,
-    address: str,
-    console_address: str,
-    stop: asyncio.Event,
+    settings: Settings, telegram: FakeTelegram, address: str, console_address: str
 ) -> None:
     assert settings.redis_url is not None  # noqa: S101 - both callers set it
     urls = (settings.redis_url.get_secret_value(), startup.database_url(settings))
@@ -117,15 +112,22 @@ async def serve_page(
             url = f"http://127.0.0.1:{port}/"
             print(f"The demo runs at {url} until you press Ctrl-C.", flush=True)  # noqa: T201 - a command's output
             open_browser(url)
-            running = asyncio.create_task(demo.run(stop))
-            await stop.wait()
-            running.cancel()  # a friend may be waiting for a toast
-            await asyncio.wait([running])
+            await demo.run()
+
+
+async def main(stop: asyncio.Event) -> None:
+    """Cancel the demo at a signal, even while it is starting."""
+    asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, stop.set)
+    running = asyncio.create_task(run_in_compose() if "--compose" in sys.argv else run_alone())
+    stopping = asyncio.create_task(stop.wait())
+    stopping.add_done_callback(lambda _: running.cancel())
+    with suppress(asyncio.CancelledError):
+        await running
 
 
 if __name__ == "__main__":
     configure_logs("warning", "console")
     try:
-        startup.run_until_signal(run_in_compose if "--compose" in sys.argv else run_alone)
+        startup.run_until_signal(main)
     except ProgramError as error:
         sys.exit(f"demo: {error}")

@@ -62,12 +62,13 @@ class Demo:
             middleware=[Middleware(TrustedHostMiddleware, ["127.0.0.1", "localhost"])],
         )
 
-    async def run(self, stop: asyncio.Event) -> None:
-        """Add the bot to the group, and let everybody else play until ``stop``."""
+    async def run(self) -> None:
+        """Add the bot to the group, and let everybody else play until cancelled."""
         await self._chats["group"].set_status(self._telegram.bot, "member")
         await self._friends.start_round()
         await self._chats["private"].send(self._you, "/start")
         await self._flood.open_round()
+        stop = asyncio.Event()  # never set: it would wait for a friend's toast
         await asyncio.gather(
             repeat(self._friends.take_turn, _TURN_S, stop),
             repeat(self._probe_if_watched, _PROBE_S, stop),
