@@ -85,7 +85,7 @@ async def run_alone() -> None:
     async with AsyncExitStack() as stack:
         home = Path(stack.enter_context(TemporaryDirectory(prefix="codemojex-demo-")))
         telegram = await stack.enter_async_context(FakeTelegram(is_unlimited=True))
-        console_address = find_free_address()
+        console_address = find_free_address(8001)
         await stack.enter_async_context(run_up(telegram, home, console_address))
         token = SecretStr(telegram.token)
         settings = Settings.model_construct(telegram_token=token, data_dir=home / ".data").for_up()
