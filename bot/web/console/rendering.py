@@ -5,6 +5,7 @@ import hashlib
 import time
 from collections import defaultdict, deque
 from collections.abc import Callable
+from functools import cache
 from typing import Final
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
@@ -37,6 +38,7 @@ class Trends:
         return points
 
 
+@cache
 def load_templates() -> Environment:
     templates = Environment(
         loader=PackageLoader("bot.web.console"),
