@@ -14,6 +14,7 @@ import pytest
 TIMEOUT_S: Final = 30
 """Long enough for a busy machine. Limits on speed belong in the benchmarks."""
 
+_MAX_BACKOFF_MS: Final = 20
 _T = TypeVar("_T")
 
 
@@ -41,19 +42,21 @@ async def wait_until(
     """Call ``predicate`` until it returns a truthy value, and return that value.
 
     ``predicate`` may be a coroutine function. After ``timeout_ms`` the test fails with
-    ``description``.
+    ``description``. Long waits poll less often, to leave the processor to other tests.
     """
-    deadline = time.monotonic() + timeout_ms / 1000
+    started_s = time.monotonic()
     while True:
         asked = predicate()
         answer = await asked if inspect.isawaitable(asked) else asked
         if answer:
             return answer
-        if time.monotonic() > deadline:
+        waited_ms = (time.monotonic() - started_s) * 1000
+        if waited_ms > timeout_ms:
             pytest.fail(
                 f"waited {timeout_ms} ms in vain until {description}; last answer {answer!r}"
             )
-        await asyncio.sleep(poll_ms / 1000)
+        backoff_ms = min(waited_ms / 10, _MAX_BACKOFF_MS)
+        await asyncio.sleep(max(poll_ms, backoff_ms) / 1000)
 
 
 def is_running(pid: int) -> bool:

@@ -291,9 +291,8 @@ async def test_rule_holds_on_every_path(scene: Scene, rule: Rule, path: str) -> 
     if rule.was_admin:
         scene.chat.members[scene.player.id] = Member(scene.player, "administrator")
     await scene.command("/newgame")
-    await scene.command("/endgame")  # now the bot has cached the list of admins
-    if rule.action != "/newgame":
-        await scene.command("/newgame")
+    if rule.action == "/newgame":
+        await scene.command("/endgame")  # now the bot has cached the list of admins
     await rule.situation(scene)
     seen = len(scene.chat.sent)
 
