@@ -1,14 +1,34 @@
 """A pytest plugin: a test that fails neither hangs the run nor leaves processes behind."""
 
+import asyncio
 import signal
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from contextlib import suppress
 from typing import Any, Final
 
 import psutil
 import pytest
+import uvloop
 
 _SETTINGS: Final = pytest.StashKey[Any]()
+
+
+def pytest_asyncio_loop_factories() -> dict[str, Callable[[], asyncio.AbstractEventLoop]]:
+    """Run tests on the program's event loop, and let the timeout end them there."""
+    return {"uvloop": _create_loop}
+
+
+def _create_loop() -> asyncio.AbstractEventLoop:
+    loop = uvloop.new_event_loop()
+    loop.set_exception_handler(_stop_after_timeout)
+    return loop
+
+
+def _stop_after_timeout(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    """The timeout raises in a signal handler, and uvloop only logs such exceptions."""
+    loop.default_exception_handler(context)
+    if "handle" in context and isinstance(context.get("exception"), pytest.fail.Exception):
+        loop.stop()
 
 
 @pytest.hookimpl(wrapper=True)

@@ -1,4 +1,4 @@
-"""Runs pytest on a test that fails in the worst way."""
+"""Runs pytest on tests that fail in the worst ways."""
 
 import os
 import subprocess
@@ -8,7 +8,7 @@ from pathlib import Path
 from tests.support.waiting import is_running, wait_until
 
 FAILING_TEST = """
-import contextlib, pathlib, subprocess, time, pytest
+import asyncio, contextlib, pathlib, subprocess, time, pytest
 
 @pytest.fixture
 def hanging_teardown():
@@ -20,12 +20,17 @@ def hanging_teardown():
 def test_fails(hanging_teardown):
     pathlib.Path("pid").write_text(str(subprocess.Popen(["sleep", "600"]).pid))
     assert False
+
+@pytest.mark.asyncio
+async def test_hangs():
+    await asyncio.sleep(600)
 """
 
 
 async def test_failed_test_does_not_hang_the_run_or_leave_a_process(tmp_path: Path) -> None:
     (tmp_path / "test_failing.py").write_text(FAILING_TEST)
-    options = ["--disable-plugin-autoload", "-p", "timeout", "-p", "tests.support.cleanup"]
+    options = ["--disable-plugin-autoload", "-p", "timeout", "-p", "asyncio"]
+    options += ["-p", "tests.support.cleanup"]
     done = subprocess.run(  # noqa: ASYNC221 - nothing else runs
         [sys.executable, "-m", "pytest", *options, "--timeout=2", "--tb=no"],
         cwd=tmp_path,
@@ -34,6 +39,6 @@ async def test_failed_test_does_not_hang_the_run_or_leave_a_process(tmp_path: Pa
         capture_output=True,
         text=True,
     )
-    assert "1 failed, 1 error" in done.stdout
+    assert "2 failed, 1 error" in done.stdout
     pid = int((tmp_path / "pid").read_text())
     await wait_until(lambda: not is_running(pid), "its process has ended")
