@@ -8,7 +8,7 @@ import pytest
 
 from bot.settings import Settings
 from tests.bot.conftest import RunBot
-from tests.bot.telegram.guessing import choose, open_menu, read_round
+from tests.bot.telegram.guessing import choose, live_boards, open_menu, read_round, start_round, tap
 from tests.support.fake_telegram import Chat, FakeTelegram, User
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
@@ -85,3 +85,13 @@ async def test_update_without_a_language_gets_the_last_known_one(
         await group.send(without_language, "/newgame")
         await group.wait_for("Be the first")
         assert await read_toast(group, without_language, "Guess") == "Сначала выбери 4 эмодзи"
+
+
+async def test_taps_follow_a_change_of_language_at_once(
+    telegram: FakeTelegram, bot: Settings, group: Chat, ana: User
+) -> None:
+    await start_round(bot, group, ana)
+    emoji = live_boards(group)[-1].labels
+    await tap(group, ana, *emoji[:3])
+    await choose(await open_menu(telegram.private(ana), ana), ana, "Language", "Русский")
+    assert "Проверить?" in await tap(group, ana, emoji[3])
