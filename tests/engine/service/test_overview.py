@@ -43,7 +43,8 @@ async def read_first_room(services: Services) -> RoomStatus:
 
 
 async def test_state_says_why_guesses_wait(services: Services) -> None:
-    await start(services, -1, guesses=9)
+    room_id = await start(services, -1, guesses=9)
+    await services.guesses.of(room_id).limit(room_id, 8)
     assert (await read_first_room(services)).state is RoomState.WAITING
     await claim(services)
     assert (await read_first_room(services)).state is RoomState.AT_CEILING
