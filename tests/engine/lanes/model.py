@@ -185,12 +185,8 @@ class Model:
 
     def reassign(self, job_id: str, group: str, lane: str, now: int) -> bool:
         record = self.state.jobs.get(job_id, "")
-        waiting = self.state.pending.get(record[:14], [])
-        entry = next((each for each in waiting if each[1][16:] == job_id), None)
-        if entry is None:
+        if not self._remove_from_lane(job_id, record[:14], record[14:28]):
             return False
-        waiting.remove(entry)
-        self.state.turns[record[:14]][record[14:28]] -= 1
         self._leave_if_idle(record[:14])
         self.state.jobs[job_id] = group + lane + record[28:]
         self._append(job_id, now)
@@ -284,13 +280,23 @@ class Model:
         """End the valid leases and return their jobs."""
         return [job for job in dict.fromkeys(jobs) if self.state.active.pop(job.lease, None)]
 
+    def _remove_from_lane(self, job_id: str, group: str, lane: str) -> bool:
+        """Leave a gap in the job's turn. A lane gets back the gaps at its end."""
+        waiting = self.state.pending.get(group, [])
+        entry = next((each for each in waiting if each[1][16:] == job_id), None)
+        if entry is None:
+            return False
+        waiting.remove(entry)
+        turns = self.state.turns[group]
+        turns[f"{lane}:{entry[0]:.0f}"] = 1
+        while turns.pop(f"{lane}:{turns[lane]:.0f}", None):
+            turns[lane] -= 1
+        return True
+
     def _delete(self, job_id: str) -> None:
         record = self.state.jobs.pop(job_id)
         group, lane = record[:14], record[14:28]
-        waiting = self.state.pending.get(group, [])
-        self.state.pending[group] = [each for each in waiting if each[1][16:] != job_id]
-        if len(waiting) > len(self.state.pending[group]):
-            self.state.turns[group][lane] -= 1
+        self._remove_from_lane(job_id, group, lane)
         is_in_flight = any(lease[14:28] == job_id for lease in self.state.active)
         if record[44:47] == "000" and not is_in_flight:
             note = record[50 : 50 + int(record[47:50])]
