@@ -106,8 +106,9 @@ async def test_locked_round_does_not_keep_other_rounds_from_ending(services: Ser
 
 
 @on_postgres
+@pytest.mark.parametrize("maxmemory", [0, 1], ids=["normal", "full redis"])
 async def test_unknown_error_of_one_room_makes_its_guesses_dead_letters(
-    services: Services, redis: Redis
+    services: Services, redis: Redis, maxmemory: int
 ) -> None:
     async def count_dead() -> int:
         await travel(redis, 60_000)  # skips the backoff
@@ -122,8 +123,12 @@ async def test_unknown_error_of_one_room_makes_its_guesses_dead_letters(
         await sql.execute(text(f"{trigger} (NEW.round = '{round_id}') EXECUTE FUNCTION fail()"))
     for room in (broken, other):
         await room.post(await room.wrong())
+    await redis.config_set("maxmemory", maxmemory)
     async with working(services):
-        await wait_for_guesses(other, 1)
+        try:
+            await wait_for_guesses(other, 1)
+        finally:
+            await redis.config_set("maxmemory", 0)
         assert await wait_until(count_dead, "the guess is dead", poll_ms=100) == 1
 
 
