@@ -3,6 +3,7 @@
 import asyncio
 import json
 import time
+from collections.abc import Collection
 from typing import Final, NamedTuple
 
 import structlog
@@ -10,7 +11,7 @@ from cachetools import TTLCache
 from telegram import Bot
 from telegram.error import RetryAfter
 
-from bot.telegram.api import retry_after_s
+from bot.telegram.api import HANDLER_PATIENCE_S, retry_after_s
 from engine import redis_keys, retries
 from engine.service.core.context import Services
 from engine.service.core.requests import Request
@@ -29,6 +30,20 @@ class _AdminList(NamedTuple):
     asked_ms: int
 
 
+class _Call(NamedTuple):
+    """A call of ``getChatAdministrators``. Its task returns when the next call is due."""
+
+    task: asyncio.Task[float]
+    started_at: float
+
+    @property
+    def patience_s(self) -> float:
+        """How much longer its answer is worth waiting for."""
+        if self.task.done():
+            return 0
+        return max(self.started_at + HANDLER_PATIENCE_S - time.monotonic(), 0)
+
+
 class ChatAdmins:
     """Asks Telegram for a chat's admins once a minute at most. Concurrent callers share a call.
 
@@ -40,7 +55,7 @@ class ChatAdmins:
         self._services = services
         self._bot = bot
         self._lists = TTLCache[int, _AdminList](_MAX_CHATS, _STALE_S)
-        self._calls = TTLCache[int, asyncio.Task[float]](_MAX_CHATS, _STALE_S)
+        self._calls = TTLCache[int, _Call](_MAX_CHATS, _STALE_S)
 
     async def ask_if_admin(self, request: Request) -> bool | None:
         """Return whether the sender is an admin of the chat, or None if Telegram can't say."""
@@ -51,40 +66,69 @@ class ChatAdmins:
         return await self.is_admin(request.location.chat_ref, request.account.account_ref)
 
     async def is_admin(self, chat_ref: int, sender_ref: int) -> bool | None:
-        """Fetch the chat's admins if that is due. Return None if Telegram can't say."""
+        """Wait briefly for a list that is due. Return None if Telegram can't say."""
         if sender_ref == chat_ref:  # an anonymous admin, or a private chat
             return True
-        await asyncio.shield(self._refresh(chat_ref))
-        return await self._look_up(chat_ref, sender_ref)
+        await self._wait_briefly(chat_ref)
+        rights = await self._look_up(chat_ref, [sender_ref])
+        return rights.get(sender_ref)
 
-    async def may_be_admin(self, chat_ref: int, sender_ref: int) -> bool:
-        """Answer without waiting for Telegram. A list that is due is fetched in the background."""
-        if sender_ref == chat_ref:
-            return True
-        self._refresh(chat_ref)
-        return await self._look_up(chat_ref, sender_ref) is not False
+    async def find_known_members(self, chat_ref: int, sender_refs: Collection[int]) -> set[int]:
+        """Return the senders that are known not to be admins, without waiting for Telegram.
+
+        While a newer list is on its way, nobody is known: it may name a new admin.
+        """
+        accounts = set(sender_refs) - {chat_ref}
+        if not accounts or self._refresh(chat_ref).patience_s:
+            return set()
+        return await self._find_members(chat_ref, accounts)
+
+    async def verify_members(self, chat_ref: int, sender_refs: Collection[int]) -> set[int]:
+        """Return the senders that are not admins. Wait for the chat's first list, however long."""
+        accounts = set(sender_refs) - {chat_ref}
+        if not accounts:
+            return set()
+        if chat_ref in self._lists:
+            await self._wait_briefly(chat_ref)
+        else:
+            await asyncio.wait([self._refresh(chat_ref).task])
+        return await self._find_members(chat_ref, accounts)
 
     async def record_change(self, chat_ref: int, account_ref: int, *, is_admin: bool) -> None:
         change = json.dumps([self._services.clock.now_ms(), is_admin])
         key = redis_keys.admin_change(chat_ref, account_ref)
         await self._services.redis.set(key, change, ex=_STALE_S)
 
-    async def _look_up(self, chat_ref: int, account_ref: int) -> bool | None:
-        admins = self._lists.get(chat_ref)
-        change = await self._services.redis.get(redis_keys.admin_change(chat_ref, account_ref))
-        if change is not None:
-            changed_ms, is_admin = json.loads(change)
-            if admins is None or changed_ms >= admins.asked_ms:
-                return bool(is_admin)
-        if admins is None:
-            return None
-        return account_ref in admins.account_refs
+    async def _wait_briefly(self, chat_ref: int) -> None:
+        call = self._refresh(chat_ref)
+        if call.patience_s:
+            await asyncio.wait([call.task], timeout=call.patience_s)
 
-    def _refresh(self, chat_ref: int) -> asyncio.Task[float]:
+    async def _find_members(self, chat_ref: int, account_refs: Collection[int]) -> set[int]:
+        rights = await self._look_up(chat_ref, account_refs)
+        return {account_ref for account_ref, is_admin in rights.items() if not is_admin}
+
+    async def _look_up(self, chat_ref: int, account_refs: Collection[int]) -> dict[int, bool]:
+        """Return whether each account is an admin. Accounts with unknown rights are left out."""
+        keys = [redis_keys.admin_change(chat_ref, account_ref) for account_ref in account_refs]
+        changes = await self._services.redis.mget(keys)
+        admins = self._lists.get(chat_ref)
+        rights = {}
+        for account_ref, change in zip(account_refs, changes, strict=True):
+            if admins is not None:
+                rights[account_ref] = account_ref in admins.account_refs
+            if change is not None:
+                changed_ms, is_admin = json.loads(change)
+                if admins is None or changed_ms >= admins.asked_ms:
+                    rights[account_ref] = is_admin
+        return rights
+
+    def _refresh(self, chat_ref: int) -> _Call:
         """Start a call if one is due, and return the chat's latest call."""
         call = self._calls.get(chat_ref)
-        if call is None or (call.done() and call.result() <= time.monotonic()):
-            call = asyncio.create_task(self._call_telegram(chat_ref))
+        if call is None or (call.task.done() and call.task.result() <= time.monotonic()):
+            task = asyncio.create_task(self._call_telegram(chat_ref))
+            call = _Call(task, time.monotonic())
             self._calls[chat_ref] = call
         return call
 

@@ -1,8 +1,7 @@
 """Claims updates from their queue, one chat at a time, and runs their handlers.
 
-An admin's ``/pause`` or other control is stored as twin jobs: one in its place in the chat's group,
-and one with a short delay in the chat's urgent group. The job that is handled first deletes its
-twin. So the command keeps its order in a calm chat, and overtakes a backlog.
+An admin's ``/pause`` or other control is one job in the chat's urgent group, so it overtakes the
+chat's backlog. A control also goes there while its sender's rights are unknown.
 """
 
 import asyncio
@@ -13,7 +12,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import groupby
 from typing import Final
-from weakref import WeakValueDictionary
 
 from cachetools import TTLCache
 
@@ -21,13 +19,13 @@ from bot.telegram.admins import ChatAdmins
 from bot.telegram.inbound.envelopes import Envelope, Kind, read_envelope
 from bot.telegram.inbound.handlers import UpdateProcessor
 from engine.lanes import Job, Submission, Worker, WorkerOptions
-from engine.service.core import errors, updates
+from engine.service.core import errors, requests, updates
 from engine.service.core.context import Services
+from engine.service.core.metrics import Rejection
 
 _OPTIONS: Final = WorkerOptions(
     batch=100, concurrency=200, lease_ms=4_000, grace_ms=1_000, one_group=True
 )
-_OVERTAKE_AFTER_MS: Final = 200
 _ITERATIONS_PER_UPDATE: Final = 4
 """Iterations of the event loop between two starts. On an idle loop they take microseconds.
 
@@ -43,20 +41,9 @@ def build_job(envelope: Envelope) -> Submission:
     return Submission(updates.group_of_chat(envelope.chat_ref), envelope.job_id, payload, lane)
 
 
-def build_urgent_copy(envelope: Envelope) -> Submission:
-    return replace(
-        build_job(envelope),
-        group=updates.urgent_group_of_chat(envelope.chat_ref),
-        job_id=envelope.urgent_job_id,
-        delay_ms=_OVERTAKE_AFTER_MS,
-    )
-
-
-async def may_be_urgent(envelope: Envelope, admins: ChatAdmins) -> bool:
-    """Whether an update gets an urgent copy. Its sender is verified when the copy runs."""
-    if envelope.kind is not Kind.CONTROL:
-        return False
-    return await admins.may_be_admin(envelope.chat_ref, envelope.sender_ref)
+def build_urgent_job(envelope: Envelope) -> Submission:
+    group = updates.urgent_group_of_chat(envelope.chat_ref)
+    return replace(build_job(envelope), group=group, job_id=envelope.urgent_job_id)
 
 
 class UpdateWorker(Worker):
@@ -65,29 +52,45 @@ class UpdateWorker(Worker):
     def __init__(self, services: Services, processor: UpdateProcessor, admins: ChatAdmins) -> None:
         super().__init__(
             services.updates,
-            self._handle_chat,
+            self._handle_claim,
             _OPTIONS,
             is_transient=errors.is_transient,
             check_servers=services.check_servers,
         )
-        self._queues = services.updates
+        self._services = services
         self._processor = processor
         self._admins = admins
         self._turn = asyncio.Lock()
-        self._control_locks = WeakValueDictionary[int, asyncio.Lock]()
         self._handled = TTLCache[str, None](10_000, ttl=600)
-        """Job IDs of the latest updates, so that a twin or a retried batch doesn't repeat them."""
+        """Job IDs of the latest updates, so that a retried batch doesn't repeat them."""
 
-    async def _handle_chat(self, jobs: list[Job]) -> None:
-        """Handle a chat's updates in order. Adjacent presses of different players run together."""
+    async def _handle_claim(self, jobs: list[Job]) -> None:
         jobs = sorted(jobs, key=lambda job: job.seq)
         envelopes = [read_envelope(json.loads(job.payload)) for job in jobs]
         if updates.is_urgent(jobs[0].group):
-            for envelope in envelopes:
-                if await self._admins.is_admin(envelope.chat_ref, envelope.sender_ref):
-                    await self._handle_control(envelope, twin=build_job(envelope))
-            return
-        weight = math.ceil(len(jobs) / _OPTIONS.batch)  # a claim grows with the chat's weight
+            await self._handle_controls(envelopes)
+        else:
+            await self._handle_chat(envelopes)
+
+    async def _handle_controls(self, envelopes: Sequence[Envelope]) -> None:
+        """Run the admins' controls in order. Members' controls join the chat's backlog."""
+        sender_refs = {envelope.sender_ref for envelope in envelopes}
+        members = await self._admins.verify_members(envelopes[0].chat_ref, sender_refs)
+        await self._move_to_backlog([each for each in envelopes if each.sender_ref in members])
+        for envelope in envelopes:
+            if envelope.sender_ref not in members:
+                await self._handle_once(envelope)
+                # A control that had no effect must have none when it is delivered again.
+                await requests.mark_processed(self._services, envelope.request_id)
+
+    async def _move_to_backlog(self, envelopes: Sequence[Envelope]) -> None:
+        stored = await self._services.updates.enqueue_many(map(build_job, envelopes))
+        if refused_count := len(envelopes) - len(stored):
+            self._services.metrics.count_rejection(Rejection.INBOX_FULL, refused_count)
+
+    async def _handle_chat(self, envelopes: Sequence[Envelope]) -> None:
+        """Handle a chat's updates in order. Adjacent presses of different players run together."""
+        weight = math.ceil(len(envelopes) / _OPTIONS.batch)  # a claim grows with the weight
         chat_turns = asyncio.Semaphore(weight)
         for sequences in _split_into_steps(envelopes):
             handling = [self._handle_in_order(each, chat_turns) for each in sequences]
@@ -102,16 +105,7 @@ class UpdateWorker(Worker):
             async with chat_turns, self._turn:  # updates start one at a time, and chats take turns
                 for _ in range(_ITERATIONS_PER_UPDATE):
                     await asyncio.sleep(0)
-            if await may_be_urgent(envelope, self._admins):
-                await self._handle_control(envelope, twin=build_urgent_copy(envelope))
-            else:
-                await self._handle_once(envelope)
-
-    async def _handle_control(self, envelope: Envelope, twin: Submission) -> None:
-        """A twin that another process has claimed runs too. Its request ID makes it a duplicate."""
-        async with self._control_locks.setdefault(envelope.chat_ref, asyncio.Lock()):
             await self._handle_once(envelope)
-        await self._queues.of(twin.group).delete([twin.job_id])
 
     async def _handle_once(self, envelope: Envelope) -> None:
         job_id = envelope.job_id

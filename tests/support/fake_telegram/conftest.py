@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from functools import partial
 
 import pytest
 from telegram import Bot
@@ -12,8 +13,10 @@ from tests.support.fake_telegram import Chat, FakeTelegram, User
 
 
 def connect(url: str, token: str) -> Bot:
-    """Return a client without certificates. Loading them takes a fifth of a second."""
-    request, poll = (HTTPXRequest(httpx_kwargs={"verify": False}) for _ in range(2))
+    """Return a client that never times out. It loads no certificates, which saves 0.2 s."""
+    build = partial(HTTPXRequest, read_timeout=None, httpx_kwargs={"verify": False})
+    request = build()
+    poll = build()
     return Bot(token, base_url=f"{url}/bot", request=request, get_updates_request=poll)
 
 

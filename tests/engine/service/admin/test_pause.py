@@ -155,12 +155,3 @@ async def test_pause_without_a_round_must_be_addressed_to_us(room: Room) -> None
         assert await room.post(command) is Outcome.REFUSED
     for command in ("/pause@codemojex_bot", "/resume", "/pause 30", "/resume"):
         assert await room.post(command) is Outcome.ACCEPTED
-
-
-async def test_refused_resume_that_is_delivered_again_ends_no_later_pause(room: Room) -> None:
-    await room.post("/newgame")
-    press = room.press(ANA)
-    assert await room.run(press, "/resume") == Refusal(Reason.NOT_PAUSED)
-    await room.post("/pause")
-    assert await room.run(press, "/resume") is Outcome.REPEATED
-    assert (await room.board()).state == "paused"

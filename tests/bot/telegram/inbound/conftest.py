@@ -1,0 +1,24 @@
+from collections.abc import AsyncIterator
+
+import pytest
+
+from bot.telegram.inbound.inbox import Inbox
+from engine.service.core.context import Services
+from tests.bot.telegram.inbound.entry import open_inbox
+from tests.support.fake_telegram import Chat, FakeTelegram
+from tests.support.room import Room
+
+
+@pytest.fixture
+async def inbox(services: Services, telegram: FakeTelegram) -> AsyncIterator[Inbox]:
+    """An inbox whose updates wait until the test enters ``handling``."""
+    async with open_inbox(services, telegram) as opened:
+        yield opened
+
+
+@pytest.fixture
+async def playing(services: Services, group: Chat) -> Room:
+    """The room of ``group``, with an open round."""
+    room = Room(services, group.id)
+    await room.post("/newgame")
+    return room

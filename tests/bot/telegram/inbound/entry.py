@@ -1,0 +1,81 @@
+"""Builds updates, and passes them through the inbox and its worker."""
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+
+from bot.telegram.api import Json
+from bot.telegram.inbound.allow_list import reduce_update
+from bot.telegram.inbound.inbox import Inbox
+from engine.service.core.context import Services
+from engine.service.core.directory import read_room_at
+from tests.bot.conftest import build_inbox
+from tests.support.fake_telegram import Chat, FakeTelegram, User
+from tests.support.fake_telegram.conftest import connect
+from tests.support.room import Room
+from tests.support.waiting import wait_until
+
+
+def build_updates(chat: Chat, user: User, text: str, count: int = 1) -> list[Json]:
+    updates = []
+    for _ in range(count):
+        message = chat.create_message(user, text).to_dict()
+        updates.append({"update_id": chat.telegram.updates.next_id, "message": message})
+        chat.telegram.updates.next_id += 1
+    return [reduce_update(each, chat.telegram.bot.username) for each in updates]
+
+
+async def build_press(chat: Chat, user: User, data: str) -> Json:
+    message = chat.create_message(chat.telegram.bot, "A board or a menu")
+    message.keyboard = [[{"text": "Press", "callback_data": data}]]
+    press = await chat.press(user, message, "Press")
+    return reduce_update(press.update, chat.telegram.bot.username)
+
+
+def build_crowd_updates(chat: Chat, text: str, people: int, each: int) -> list[Json]:
+    updates = []
+    for _ in range(people):
+        updates += build_updates(chat, chat.telegram.user("Player"), text, each)
+    return updates
+
+
+@asynccontextmanager
+async def open_inbox(services: Services, telegram: FakeTelegram) -> AsyncIterator[Inbox]:
+    async with connect(telegram.url, telegram.token) as bot:
+        yield build_inbox(services, bot)
+
+
+@asynccontextmanager
+async def handling(inbox: Inbox) -> AsyncIterator[None]:
+    stop = asyncio.Event()
+    running = asyncio.create_task(inbox.worker.run(stop))
+    try:
+        yield
+    finally:
+        stop.set()
+        await running
+
+
+async def handle_all(services: Services, inbox: Inbox) -> None:
+    async def is_empty() -> bool:
+        return not await services.updates.count_jobs()
+
+    async with handling(inbox):
+        await wait_until(is_empty, "all updates are handled", poll_ms=10)
+
+
+def read_counter(services: Services, name: str, **labels: str) -> float:
+    return services.metrics.registry.get_sample_value(f"codemojex_{name}_total", labels) or 0
+
+
+async def is_paused(room: Room) -> bool:
+    found = await read_room_at(room.services, room.location)
+    return found is not None and found.is_paused
+
+
+async def build_tapped_guess(room: Room, chat: Chat, user: User) -> Sequence[Json]:
+    """Return the presses of a player who knows the code."""
+    round_ = await room.round()
+    digits = round_.id.removeprefix("GAM")
+    data = [f"t{digits}:{round_.keyboard.index(code)}" for code in round_.secret]
+    return [await build_press(chat, user, each) for each in [*data, f"g{digits}"]]

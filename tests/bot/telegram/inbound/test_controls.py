@@ -1,0 +1,219 @@
+"""An admin's commands overtake the chat's backlog, keep their order, and delay no taps."""
+
+from collections.abc import Sequence
+
+import pytest
+from redis.asyncio import Redis
+
+from bot.telegram.api import Json
+from bot.telegram.inbound.inbox import Inbox
+from engine.game.messages import AdminAction, Reason, Refusal
+from engine.service.core.context import Services
+from engine.service.core.requests import OUTBOX_CAP
+from engine.service.core.updates import CHAT_CAP, SENDER_CAP, group_of_chat, urgent_group_of_chat
+from tests.bot.telegram.inbound.entry import (
+    build_crowd_updates,
+    build_press,
+    build_tapped_guess,
+    build_updates,
+    handle_all,
+    handling,
+    is_paused,
+    open_inbox,
+    read_counter,
+)
+from tests.support.fake_telegram import Chat, Fault, User
+from tests.support.room import Room
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+
+
+async def build_controls(chat: Chat, user: User, *controls: str) -> list[Json]:
+    """Type each control that is a command, and press the others."""
+    updates = []
+    for control in controls:
+        if control.startswith("/"):
+            updates += build_updates(chat, user, control)
+        else:
+            updates.append(await build_press(chat, user, control.removeprefix("press ")))
+    return updates
+
+
+async def stop_backlog(services: Services, chat: Chat) -> None:
+    group = group_of_chat(chat.id)
+    await services.updates.of(group).pause(group)
+
+
+async def handle_urgent(services: Services, inbox: Inbox, chat: Chat) -> None:
+    group = urgent_group_of_chat(chat.id)
+
+    async def is_empty() -> bool:
+        depth = await services.updates.of(group).depth(group)
+        return not depth.total
+
+    async with handling(inbox):
+        await wait_until(is_empty, "the urgent group is empty", poll_ms=20)
+
+
+async def deliver_to_new_bot(services: Services, chat: Chat, updates: Sequence[Json]) -> None:
+    async with open_inbox(services, chat.telegram) as inbox:
+        await inbox.take(updates)
+        await handle_all(services, inbox)
+
+
+@pytest.mark.parametrize("control", ["/pause", "press c:pause:on"])
+async def test_only_an_admins_pause_overtakes_a_chat_that_does_not_move(
+    services: Services, inbox: Inbox, playing: Room, group: Chat, ben: User, *, control: str
+) -> None:
+    await stop_backlog(services, group)
+    await inbox.take(build_updates(group, group.owner, "/top", SENDER_CAP))
+    await inbox.take(await build_controls(group, ben, control))
+    await handle_urgent(services, inbox, group)
+    assert not await is_paused(playing)
+    await inbox.take(await build_controls(group, group.owner, control))
+    await handle_urgent(services, inbox, group)
+    assert await is_paused(playing)
+    assert await services.updates.count_jobs() == SENDER_CAP + 1, "the member's control waits"
+    assert group.telegram.calls["getChatAdministrators", 200] == 1
+
+
+async def test_admins_pause_passes_a_full_chat_whose_members_flood_it_with_pause(
+    services: Services, inbox: Inbox, playing: Room, group: Chat
+) -> None:
+    """Nobody's rights are known yet, so the whole flood goes to the urgent group."""
+    await stop_backlog(services, group)
+    flood = build_crowd_updates(group, "/pause", people=105, each=100)
+    await inbox.take(flood + build_updates(group, group.owner, "/pause"))
+    await handle_urgent(services, inbox, group)
+    assert await is_paused(playing)
+    assert await services.updates.count_jobs() == CHAT_CAP
+    assert read_counter(services, "rejections", bound="inbox_full") == len(flood) - CHAT_CAP
+
+
+async def test_known_members_controls_cost_one_lookup_a_poll_and_are_not_urgent(
+    services: Services, redis: Redis, inbox: Inbox, group: Chat
+) -> None:
+    await stop_backlog(services, group)
+    await inbox.take(build_crowd_updates(group, "/pause", people=1, each=1))
+    await handle_urgent(services, inbox, group)
+    await redis.config_resetstat()
+    await inbox.take(build_crowd_updates(group, "/pause", people=20, each=5))
+    commands = await redis.info("commandstats")
+    assert commands["cmdstat_mget"]["calls"] == 1
+    assert "cmdstat_get" not in commands
+    chat_group = group_of_chat(group.id)
+    assert (await services.updates.of(chat_group).depth(chat_group)).waiting == 101
+
+
+async def test_new_admin_is_urgent_although_an_old_list_names_a_member(
+    services: Services,
+    inbox: Inbox,
+    playing: Room,
+    group: Chat,
+    ben: User,
+    *,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("bot.telegram.admins._FRESH_S", 0)
+    await stop_backlog(services, group)
+    await inbox.take(build_updates(group, ben, "/resume"))
+    await handle_urgent(services, inbox, group)
+    await group.set_status(ben, "administrator")
+    await inbox.take(build_updates(group, ben, "/pause"))
+    await handle_urgent(services, inbox, group)
+    assert await is_paused(playing)
+
+
+async def test_controls_of_several_admins_keep_their_order(
+    services: Services, playing: Room, group: Chat, ben: User
+) -> None:
+    await group.set_status(ben, "administrator")
+    updates = await build_controls(group, group.owner, "/pause", "/resume", "/pause")
+    updates += await build_controls(group, ben, "/resume")
+    await deliver_to_new_bot(services, group, updates)
+    actions = [notice.change for notice in await playing.messages(AdminAction)]
+    assert actions == ["paused", "resumed"] * 2
+
+
+@pytest.mark.parametrize(
+    ("controls", "ends_paused"),
+    [
+        (("/pause", "/pause", "/resume"), False),
+        (("/resume", "/pause"), True),
+        (("press /resume", "/pause"), True),
+    ],
+)
+async def test_refused_control_has_no_effect_when_it_runs_again(
+    services: Services, playing: Room, group: Chat, controls: Sequence[str], *, ends_paused: bool
+) -> None:
+    for _ in range(OUTBOX_CAP // 2):  # refusals are no longer answered
+        await playing.post("/top")
+    await playing.post("/resume")  # causes this minute's notice of the flood
+    updates = await build_controls(group, group.owner, *controls)
+    for _ in range(2):
+        await deliver_to_new_bot(services, group, updates)
+        assert await is_paused(playing) is ends_paused
+
+
+async def test_pause_that_was_left_to_a_music_bot_has_no_effect_when_it_runs_again(
+    services: Services, group: Chat
+) -> None:
+    room = Room(services, group.id)
+    pause = build_updates(group, group.owner, "/pause")
+    await deliver_to_new_bot(services, group, pause)
+    await room.post("/newgame", message_id=1_000)
+    await deliver_to_new_bot(services, group, pause)
+    assert not await is_paused(room)
+
+
+async def test_pause_that_could_not_be_verified_never_follows_a_later_resume(
+    services: Services, playing: Room, group: Chat
+) -> None:
+    group.telegram.faults.append(Fault("getChatAdministrators", status=500))
+    pause = await build_controls(group, group.owner, "press c:pause:on")
+    await deliver_to_new_bot(services, group, pause)
+    await deliver_to_new_bot(services, group, build_updates(group, group.owner, "/resume"))
+    await deliver_to_new_bot(services, group, pause)
+    assert await playing.messages(Refusal) == [Refusal(Reason.NOT_PAUSED)]
+    assert not await is_paused(playing)
+
+
+async def test_admins_pause_waits_for_a_slow_first_list(
+    services: Services, playing: Room, group: Chat, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("bot.telegram.admins.HANDLER_PATIENCE_S", 0)
+    group.telegram.faults.append(Fault("getChatAdministrators", delay_ms=300))
+    await deliver_to_new_bot(services, group, build_updates(group, group.owner, "/pause"))
+    assert await is_paused(playing)
+
+
+@pytest.mark.parametrize("slow", ["/pause", "/endgame", "/newgame 600", "press /today"])
+async def test_taps_do_not_wait_for_a_lookup_that_hangs(
+    inbox: Inbox,
+    playing: Room,
+    group: Chat,
+    ben: User,
+    *,
+    slow: str,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("bot.telegram.members._TIMEOUT_S", 600)
+    for method in ("getChatAdministrators", "getChatMember"):
+        group.telegram.faults.append(Fault(method, delay_ms=600_000))
+    await inbox.take(await build_controls(group, ben, slow))
+    await inbox.take(await build_tapped_guess(playing, group, ben))
+    async with handling(inbox):
+        await wait_until(playing.services.guesses.count_jobs, "the tapped guess is accepted")
+
+
+async def test_admin_of_an_older_list_pauses_while_a_lookup_hangs(
+    services: Services, inbox: Inbox, playing: Room, group: Chat, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("bot.telegram.admins._FRESH_S", 0)
+    await inbox.take(build_updates(group, group.owner, "/settings"))
+    async with handling(inbox):
+        await wait_until(lambda: read_counter(services, "updates", outcome="accepted"), "it ran")
+        group.telegram.faults.append(Fault("getChatAdministrators", times=9, delay_ms=600_000))
+        await inbox.take(build_updates(group, group.owner, "/pause"))
+        await wait_until(lambda: is_paused(playing), "it is paused", poll_ms=20)
