@@ -18,7 +18,7 @@ from cachetools import TTLCache
 from bot.telegram.admins import ChatAdmins
 from bot.telegram.inbound.envelopes import Envelope, Kind, read_envelope
 from bot.telegram.inbound.handlers import UpdateProcessor
-from engine.lanes import Job, Submission, Worker, WorkerOptions
+from engine.lanes import Job, PartitionWorkers, Submission, WorkerOptions
 from engine.service.core import errors, requests, updates
 from engine.service.core.context import Services
 from engine.service.core.metrics import Rejection
@@ -46,7 +46,7 @@ def build_urgent_job(envelope: Envelope) -> Submission:
     return replace(build_job(envelope), group=group, job_id=envelope.urgent_job_id)
 
 
-class UpdateWorker(Worker):
+class UpdateWorker(PartitionWorkers):
     """The queue's ceiling is 1, so only one task in all processes handles a chat's updates."""
 
     def __init__(self, services: Services, processor: UpdateProcessor, admins: ChatAdmins) -> None:

@@ -58,7 +58,7 @@ async def test_room_is_not_served_while_its_updates_wait(services: Services) -> 
     assert (await read_first_room(services)).state is RoomState.SERVED
     await queue_updates(services, -1, 3)
     assert (await read_first_room(services)).state is RoomState.WAITING
-    await services.updates.claim(1, 60_000, one_group=True)
+    await services.updates.queues[0].claim(1, 60_000, one_group=True)
     assert (await read_first_room(services)).state is RoomState.MANY_UPDATES
     await report_process(services, "worker")
     assert (await read_first_room(services)).state is RoomState.NO_BOT
@@ -78,7 +78,7 @@ async def test_stuck_command_of_an_admin_is_shown(services: Services) -> None:
     await start(services, -1)
     command = Submission(urgent_group_of_chat(-1), services.ids.mint(UPDATE), b"{}")
     await services.updates.enqueue_many([command])
-    await services.updates.claim(1, 600_000)
+    await services.updates.queues[0].claim(1, 600_000)
     await age_jobs(services, "cm.updates", 40)
     updates = await backlogs.read_update_stats(services, backlogs.ALL_GROUPS)
     guesses = await backlogs.read_guess_stats(services, backlogs.ALL_GROUPS)
@@ -89,7 +89,7 @@ async def test_stuck_command_of_an_admin_is_shown(services: Services) -> None:
 async def test_age_of_a_guess_includes_its_wait_as_an_update(services: Services) -> None:
     room_id = await start(services, -1, guesses=1)
     (job,) = await claim(services)
-    await services.guesses.complete([job])
+    await services.guesses.queues[0].complete([job])
     received_ms = services.clock.now_ms() - 40_000
     tapped = replace(GuessPayload.decode(job.payload), received_ms=received_ms)
     await services.guesses.of(room_id).enqueue(room_id, services.ids.mint(JOB), tapped.encode())

@@ -12,25 +12,13 @@ from engine.game.model import Account
 from engine.service.core.context import Outcome, Services
 from engine.service.play.rounds import end_due_rounds
 from engine.service.workers.maintenance import Maintenance
-from engine.service.workers.pool import WorkerPool
 from engine.store.tables import rounds
-from tests.bot.web.miniapp.client import SilentMessenger
 from tests.engine.lanes.state import travel
+from tests.engine.service.workers.running import working
 from tests.support.room import ANA, BEN, Room
 from tests.support.waiting import wait_until
 
 on_postgres = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
-
-
-@asynccontextmanager
-async def working(services: Services) -> AsyncIterator[None]:
-    stop = asyncio.Event()
-    running = asyncio.create_task(WorkerPool(services, SilentMessenger()).run(stop))
-    try:
-        yield
-    finally:
-        stop.set()
-        await running
 
 
 @asynccontextmanager

@@ -98,7 +98,7 @@ async def test_guesses_outside_the_chat_edit_the_board_and_are_posted_only_if_th
         await submit(room, request, letters)
         jobs = await claim(services)
         await score_guesses(services, jobs, show_toast)
-        await services.guesses.complete(jobs)
+        await services.guesses.queues[0].complete(jobs)
     assert toasts == {presses[0].request_id: "best", presses[1].request_id: "scored"}
     assert [answer.outcome for answer in await room.messages(GuessResult)] == ["best"]
     assert len(await room.messages(BoardUpdate)) == edits + 3
