@@ -17,6 +17,8 @@ from tests.support.servers.postgres import PostgresServer
 
 PORT: Final = 10_000 + os.getpid() % 20_000
 """Varies between runs and stays below the ephemeral port range."""
+SECOND_BOT: Final = "bot 2"
+SECOND_PORT: Final = PORT + 1_000
 _START_S: Final = 60
 
 
@@ -84,11 +86,15 @@ class Installation:
         )
 
     def start(self, name: str) -> None:
-        """Start ``up``, ``bot`` or a worker, and return once it is ready."""
+        """Start ``up``, ``bot``, ``SECOND_BOT`` or a worker, and return once it is ready."""
         log = self.home / f"{name}.log"
         environment = self._environment
-        command = name if name in {"up", "bot"} else "worker"
-        if command == "worker":
+        command = name
+        if name == SECOND_BOT:
+            command = "bot"
+            environment = environment | {"CODEMOJEX_LISTEN": f"127.0.0.1:{SECOND_PORT}"}
+        elif name not in {"up", "bot"}:
+            command = "worker"
             environment = environment | {"CODEMOJEX_LISTEN": "127.0.0.1:0"}
         with log.open("ab") as output:
             seen = output.tell()

@@ -1,6 +1,7 @@
 """``make chaos``: plays rounds while processes and servers are killed, stopped and cut off.
 
 After each round no guess may be lost or counted twice, and each answer must have reached its chat.
+After a sequence of /pause and /resume, each room must obey the last command of its admins.
 Otherwise the exit code is 1.
 """
 
@@ -34,7 +35,10 @@ async def run(troubles: Sequence[str], seed: str, *, is_polling: bool) -> list[O
             Chaos(installation, telegram, random.Random(seed), is_polling=is_polling) as chaos,
         ):
             for trouble in troubles:
-                outcome = await chaos.play(trouble)
+                if trouble == "pause":
+                    outcome = await chaos.pause_and_resume()
+                else:
+                    outcome = await chaos.play(trouble)
                 outcomes.append(outcome)
                 _report(outcome)
                 if outcome.breaches:
@@ -43,9 +47,10 @@ async def run(troubles: Sequence[str], seed: str, *, is_polling: bool) -> list[O
 
 
 def _report(outcome: Outcome) -> None:
-    sys.stdout.write(
-        f"{outcome.what}: {outcome.guesses} guesses, {outcome.repeated} answers repeated\n"
-    )
+    counts = f"{outcome.guesses} guesses, {outcome.repeated} answers repeated"
+    if outcome.commands:
+        counts = f"{outcome.commands} commands"
+    sys.stdout.write(f"{outcome.what}: {counts}\n")
     sys.stdout.writelines(f"  {breach}\n" for breach in outcome.breaches)
     sys.stdout.flush()
 
@@ -57,7 +62,7 @@ def main() -> int:
         "--rounds",
         type=int,
         default=30,
-        help="rounds with a kill; some with other troubles are added",
+        help="rounds with a kill; some with pauses and other troubles are added",
     )
     parser.add_argument(
         "--seed", default=secrets.token_hex(4), help="repeat the troubles of an earlier run"
@@ -65,17 +70,19 @@ def main() -> int:
     options = parser.parse_args()
     configure_logs("error", "console")
     sys.stdout.write(f"seed {options.seed}\n")
-    kills = ["kill"] * -(-options.rounds // 2)
+    kills = -(-options.rounds // 2)
     others = max(1, options.rounds // 20)
-    by_webhook = kills + ["stop", "cut", "cut", "twice"] * others
-    by_polling = kills + ["stop", "cut"] * others
+    by_webhook = ["kill", "pause"] * kills + ["stop", "cut", "cut", "twice"] * others
+    by_polling = ["kill"] * kills + ["stop", "cut"] * others
     outcomes = uvloop.run(run(by_webhook, f"{options.seed} posts", is_polling=False))
     outcomes += uvloop.run(run(by_polling, f"{options.seed} polls", is_polling=True))
     breaches = sum(len(outcome.breaches) for outcome in outcomes)
+    guesses = sum(outcome.guesses for outcome in outcomes)
+    commands = sum(outcome.commands for outcome in outcomes)
+    repeated = sum(outcome.repeated for outcome in outcomes)
     sys.stdout.write(
-        f"{len(outcomes)} rounds, {sum(outcome.guesses for outcome in outcomes):,} guesses: "
-        f"{breaches} breaches, {sum(outcome.repeated for outcome in outcomes)} answers seen once "
-        "more\n"
+        f"{len(outcomes)} rounds, {guesses:,} guesses, {commands:,} commands: "
+        f"{breaches} breaches, {repeated} answers seen once more\n"
     )
     return 1 if breaches else 0
 

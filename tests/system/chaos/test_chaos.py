@@ -5,5 +5,5 @@ from tests.system.chaos.__main__ import run
 
 async def test_nothing_is_lost_or_counted_twice_when_a_process_or_a_server_is_killed() -> None:
     """A short ``make chaos``."""
-    outcomes = await run(["kill", "twice"], "a short one", is_polling=False)
-    assert [outcome.breaches for outcome in outcomes] == [[]] * 2
+    outcomes = await run(["kill", "twice", "pause"], "a short one", is_polling=False)
+    assert [outcome.breaches for outcome in outcomes] == [[]] * 3
