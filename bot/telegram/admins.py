@@ -17,7 +17,7 @@ from engine.service.core.context import Services
 from engine.service.core.requests import Request
 
 _FRESH_S: Final = 60
-_RETRY_S: Final = 5
+_RETRY_S: Final = 2
 _STALE_S: Final = 600
 """How long a list stays in use while Telegram fails to send a newer one."""
 _MAX_CHATS: Final = 10_000
@@ -91,7 +91,7 @@ class ChatAdmins:
         if chat_ref in self._lists:
             await self._wait_briefly(chat_ref)
         else:
-            await asyncio.wait([self._refresh(chat_ref).task])
+            await self._wait_for_first_list(chat_ref)
         return await self._find_members(chat_ref, accounts)
 
     async def record_change(self, chat_ref: int, account_ref: int, *, is_admin: bool) -> None:
@@ -103,6 +103,14 @@ class ChatAdmins:
         call = self._refresh(chat_ref)
         if call.patience_s:
             await asyncio.wait([call.task], timeout=call.patience_s)
+
+    async def _wait_for_first_list(self, chat_ref: int) -> None:
+        """Try twice, so that one failed call doesn't refuse an admin's ``/pause``."""
+        due_at = await asyncio.shield(self._refresh(chat_ref).task)
+        wait_s = due_at - time.monotonic()
+        if chat_ref not in self._lists and wait_s <= _RETRY_S:
+            await asyncio.sleep(wait_s + 0.01)  # timers may fire a millisecond early
+            await asyncio.shield(self._refresh(chat_ref).task)
 
     async def _find_members(self, chat_ref: int, account_refs: Collection[int]) -> set[int]:
         rights = await self._look_up(chat_ref, account_refs)

@@ -40,6 +40,10 @@ async def build_controls(chat: Chat, user: User, *controls: str) -> list[Json]:
     return updates
 
 
+async def list_changes(room: Room) -> list[str]:
+    return [notice.change for notice in await room.messages(AdminAction)]
+
+
 async def stop_backlog(services: Services, chat: Chat) -> None:
     group = group_of_chat(chat.id)
     await services.updates.of(group).pause(group)
@@ -132,8 +136,7 @@ async def test_controls_of_several_admins_keep_their_order(
     updates = await build_controls(group, group.owner, "/pause", "/resume", "/pause")
     updates += await build_controls(group, ben, "/resume")
     await deliver_to_new_bot(services, group, updates)
-    actions = [notice.change for notice in await playing.messages(AdminAction)]
-    assert actions == ["paused", "resumed"] * 2
+    assert await list_changes(playing) == ["paused", "resumed"] * 2
 
 
 @pytest.mark.parametrize(
@@ -167,10 +170,20 @@ async def test_pause_that_was_left_to_a_music_bot_has_no_effect_when_it_runs_aga
     assert not await is_paused(room)
 
 
+async def test_controls_run_in_order_after_one_failed_lookup(
+    services: Services, playing: Room, group: Chat, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("bot.telegram.admins._RETRY_S", 0.1)
+    group.telegram.faults.append(Fault("getChatAdministrators", status=500))
+    updates = await build_controls(group, group.owner, "/pause", "/resume")
+    await deliver_to_new_bot(services, group, updates)
+    assert await list_changes(playing) == ["paused", "resumed"]
+
+
 async def test_pause_that_could_not_be_verified_never_follows_a_later_resume(
     services: Services, playing: Room, group: Chat
 ) -> None:
-    group.telegram.faults.append(Fault("getChatAdministrators", status=500))
+    group.telegram.faults.append(Fault("getChatAdministrators", retry_after_s=30))
     pause = await build_controls(group, group.owner, "press c:pause:on")
     await deliver_to_new_bot(services, group, pause)
     await deliver_to_new_bot(services, group, build_updates(group, group.owner, "/resume"))
