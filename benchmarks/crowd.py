@@ -1,4 +1,4 @@
-"""Players in many groups who type, tap, or guess in the Mini App, as fast as the bot lets them."""
+"""Players in many groups who type, tap, or guess in the Mini App."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ import asyncio
 import json
 import random
 import time
-from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import dataclass
+from collections.abc import Callable, Coroutine, Iterable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 from uuid import uuid4
 
@@ -19,12 +20,16 @@ from engine.ids import ROUND, RoundId
 from engine.store.database import Database
 from engine.store.tables import chats, rooms, rounds
 from tests.bot.telegram.guessing import live_boards
-from tests.support.fake_telegram import Chat, User
+from tests.support.fake_telegram import Chat, FakeTelegram, User
 from tests.support.fake_telegram.http_messages import read_http
 from tests.support.fake_telegram.webhook import Connection
+from tests.support.waiting import wait_until
 
+PRESSES_PER_GUESS: Final = 6
+"""Five emoji and *Guess*, in a ``normal`` round."""
 _CONCURRENCY: Final = 100
 """Maximum number of concurrent webhook requests from Telegram."""
+_PRESS_INTERVAL_S: Final = 0.25
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,16 +73,50 @@ class Player:
 
     async def tap_guess(self) -> None:
         """Press the buttons for a guess, and wait for each toast."""
-        buttons = [self.round.keyboard.index(code) for code in self.draw_wrong_codes()]
-        digits = self.round.id.removeprefix(ROUND)
-        taps = [f"t{digits}:{button}" for button in buttons]
         board = live_boards(self.chat)[-1]
-        for data in (*taps, f"g{digits}"):
+        for data in self._draw_presses():
             press = await self.chat.press(self.user, board, data=data)
             await press.answer
 
+    async def tap_guess_steadily(self) -> None:
+        """Press the buttons for a guess at a fast player's pace, without waiting for toasts."""
+        board = live_boards(self.chat)[-1]
+        for data in self._draw_presses():
+            await self.chat.press(self.user, board, data=data)
+            await asyncio.sleep(_PRESS_INTERVAL_S)
 
-Action = Callable[[Player], Awaitable[None]]
+    def _draw_presses(self) -> list[str]:
+        """Return the callback data of the presses for a wrong guess."""
+        buttons = [self.round.keyboard.index(code) for code in self.draw_wrong_codes()]
+        digits = self.round.id.removeprefix(ROUND)
+        taps = [f"t{digits}:{button}" for button in buttons]
+        return [*taps, f"g{digits}"]
+
+
+async def open_rounds(telegram: FakeTelegram, database: Database, count: int) -> list[Player]:
+    """Open a ``normal`` round in ``count`` new groups. Return their owners."""
+    groups = [telegram.supergroup("Room", telegram.user("Owner")) for _ in range(count)]
+    for chat in groups:
+        await chat.send(chat.owner, "/newgame normal 60")
+    owners = []
+    for chat in groups:
+        await wait_until(partial(live_boards, chat), "the board is sent", 120_000, poll_ms=100)
+        round_ = await read_known_round(database, chat)
+        owners.append(Player(chat.owner, chat, round_))
+    return owners
+
+
+async def add_players(owners: Sequence[Player], per_group: int) -> list[Player]:
+    """Let new players join each owner's group. Return them, interleaved by group."""
+    players = []
+    for number, owner in enumerate([*owners] * per_group):
+        user = owner.chat.telegram.user(f"Player {number}")
+        await owner.chat.send(user, "Hello")  # only members may open the Mini App
+        players.append(replace(owner, user=user))
+    return players
+
+
+Action = Callable[[Player], Coroutine[None, None, None]]
 
 
 async def act_in_turn(players: Iterable[Player], action: Action) -> None:
@@ -98,7 +137,7 @@ class MiniApps:
         self._host, _, self._port = address.partition(":")
         self._tokens: dict[int, str] = {}
         self._streams: list[asyncio.StreamWriter] = []
-        self._readings: list[asyncio.Task[bytes]] = []
+        self._readings: list[asyncio.Task[None]] = []
 
     async def open(self, player: Player) -> None:
         """Follow the link below the board and keep reading the room's events."""
@@ -112,16 +151,15 @@ class MiniApps:
         await reader.readuntil(b"data:")
         self._tokens[player.user.id] = session["token"]
         self._streams.append(writer)
-        self._readings.append(asyncio.create_task(reader.read()))
+        self._readings.append(asyncio.create_task(_discard(reader)))
 
     async def guess(self, player: Player) -> None:
-        """Send a guess, and wait for its score."""
+        """Send a guess, and wait for its score or refusal."""
         guess = {"id": str(uuid4()), "round": player.round.id, "guess": player.draw_wrong_codes()}
         token = self._tokens[player.user.id]
         reader, writer = await self._send("POST /page/guess", f"Bearer {token}", json.dumps(guess))
-        status_line, _, _ = await read_http(reader)
+        await read_http(reader)
         writer.close()
-        assert " 200 " in status_line, status_line
 
     async def close(self) -> None:
         for stream in self._streams:
@@ -140,3 +178,8 @@ class MiniApps:
         )
         writer.write("\r\n".join(lines).encode())
         return reader, writer
+
+
+async def _discard(reader: asyncio.StreamReader) -> None:
+    while await reader.read(65_536):
+        pass

@@ -14,7 +14,9 @@ import psutil
 
 from tests.support.installation import Installation
 
-DATABASES: Final = ("SQLite", "PostgreSQL")
+PROCESSES: Final = {"SQLite": ("up",), "PostgreSQL": ("bot", "worker")}
+"""The processes that usually run with each database."""
+DATABASES: Final = tuple(PROCESSES)
 
 
 @contextmanager

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 import uvloop
 from pydantic import SecretStr
 
 from benchmarks.figure import Figure
-from benchmarks.processes import open_installation
+from benchmarks.processes import PROCESSES, open_installation
 from bot.runtime.startup import open_services
 from bot.settings import Settings, load_settings
 from engine.service.core.context import Services
@@ -27,13 +27,12 @@ _PLAYERS: Final = 500
 _BACKLOG: Final = 3_000
 _MEASURED: Final = 2_400
 """Shares are read once the heaviest room has got this far, while all three have a backlog."""
-_SETUPS: Final = {"SQLite": ["up"], "PostgreSQL": ["bot", "worker"]}
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
-    for database in ["SQLite"] if is_quick else _SETUPS:
+    for database in ["SQLite"] if is_quick else PROCESSES:
         with open_installation(database) as installation:
-            counts = uvloop.run(_play(installation, _SETUPS[database]))
+            counts = uvloop.run(_play(installation, PROCESSES[database]))
         for what, by_weight in counts.items():
             for weight, count in by_weight.items():
                 share = 100 * count / by_weight.total()
@@ -41,7 +40,7 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
                 yield Figure(f"{what} at weight {weight}, {database}", share, "%", aim=aim)
 
 
-async def _play(installation: Installation, processes: list[str]) -> dict[str, Counter[int]]:
+async def _play(installation: Installation, processes: Sequence[str]) -> dict[str, Counter[int]]:
     url = installation.database_url
     settings = load_settings().model_copy(update={"database_url": SecretStr(url)})
     async with FakeTelegram() as telegram:

@@ -1,0 +1,167 @@
+"""Memory and disk space of a guess, a round and an open Mini App. Used by docs/scaling.md.
+
+Groups of four play a ``normal`` round: first with ``codemojex up`` on SQLite, then with a bot and
+a worker on PostgreSQL.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import uvloop
+from redis.asyncio import Redis
+from sqlalchemy import Table, column, func, select, text
+
+from benchmarks.crowd import Action, MiniApps, Player, act_in_turn, add_players, open_rounds
+from benchmarks.figure import Figure
+from benchmarks.processes import (
+    PROCESSES,
+    choose_webhook_settings,
+    find_pids,
+    open_installation,
+    read_resident_bytes,
+)
+from bot.runtime.startup import open_services
+from bot.settings import load_settings
+from bot.web.server import raise_file_limit
+from engine.service.core.context import Services
+from engine.store.tables import guesses, outbox
+from tests.support.fake_telegram import FakeTelegram
+from tests.support.installation import Installation
+from tests.support.waiting import wait_until
+
+_PLAYERS_PER_GROUP: Final = 4
+_GUESSES_PER_STEP: Final = 5
+"""Guesses per player for each input method: Mini App, buttons and typing."""
+_MAX_STEP_MS: Final = 300_000
+_POSTGRESQL_BYTES: Final = "SELECT pg_total_relation_size(CAST(:name AS text))"
+_SQLITE_BYTES: Final = """
+    SELECT sum(pgsize) AS size FROM dbstat JOIN sqlite_schema USING (name) WHERE tbl_name = :name
+"""
+
+
+def measure(*, is_quick: bool) -> Iterator[Figure]:
+    raise_file_limit()
+    for database in PROCESSES:
+        with open_installation(database) as installation:
+            yield from uvloop.run(_play(installation, database, groups=25 if is_quick else 200))
+
+
+async def _play(installation: Installation, database: str, groups: int) -> list[Figure]:
+    settings = choose_webhook_settings()
+    names = PROCESSES[database]
+    urls = (installation.valkey.url, installation.database_url)
+    async with (
+        FakeTelegram(is_unlimited=True) as telegram,
+        open_services(load_settings(), *urls, is_migrating=True) as services,
+    ):
+        telegram.has_mini_app = True
+        await asyncio.to_thread(installation.configure, telegram.url, telegram.token, **settings)
+        for name in names:
+            await asyncio.to_thread(installation.start, name)
+        run = _Run(installation, services, telegram, database)
+        owners = await open_rounds(telegram, services.database, groups)
+        players = await add_players(owners, _PLAYERS_PER_GROUP)
+        await telegram.updates.wait_until_acknowledged()
+        await run.play_in_miniapps(players, MiniApps(settings["CODEMOJEX_LISTEN"]), names[0])
+        await run.play_in_chats(players)
+        await run.crack_codes(players[:groups])
+        await run.measure_sizes()
+        await asyncio.to_thread(installation.stop)
+    return run.figures
+
+
+class _Run:
+    """The steps of the benchmark. Each adds to ``figures``."""
+
+    def __init__(
+        self, installation: Installation, services: Services, telegram: FakeTelegram, title: str
+    ) -> None:
+        self.figures: list[Figure] = []
+        self._database = services.database
+        (self._messages,) = services.messages.queues
+        self._installation = installation
+        self._telegram = telegram
+        self._title = title
+        self._pids = find_pids(installation)
+        self._guesses = 0
+
+    async def play_in_miniapps(
+        self, players: Sequence[Player], miniapps: MiniApps, bot: str
+    ) -> None:
+        before = read_resident_bytes(self._pids[bot])
+        await act_in_turn(players, miniapps.open)
+        await self._guess(players, miniapps.guess)
+        grown = read_resident_bytes(self._pids[bot]) - before
+        self._add_figure(f"open Mini App, memory of {bot}", grown / len(players), "bytes")
+        await miniapps.close()
+
+    async def play_in_chats(self, players: Sequence[Player]) -> None:
+        await self._guess(players, Player.tap_guess)
+        await self._guess(players, Player.type_guess)
+
+    async def crack_codes(self, winners: Sequence[Player]) -> None:
+        self._guesses += len(winners)
+        for winner in winners:
+            await winner.type_codes(winner.round.secret)
+        await self._wait_until_idle()
+
+    async def measure_sizes(self) -> None:
+        for name in self._installation.processes:
+            self._add_figure(f"memory of {name}", read_resident_bytes(self._pids[name]) / 1e6, "MB")
+        groups = len(self._telegram.chats)
+        await self._measure_tables("guess", self._guesses, "guesses")
+        await self._measure_tables("round", groups, "rounds", "standings")
+        await self._measure_tables("room with its players", groups, "chats", "rooms", "players")
+        await self._measure_keys("guess", self._guesses, "emq:*:d:*")
+        await self._measure_keys(
+            "player who taps", groups * _PLAYERS_PER_GROUP, "codemojex:*:draft*"
+        )
+        await self._measure_keys("room", groups, "*")
+
+    async def _measure_tables(self, what: str, count: int, *tables: str) -> None:
+        """Measure tables with their indexes."""
+        statement = _POSTGRESQL_BYTES if self._database.is_postgresql else _SQLITE_BYTES
+        query = text(statement).columns(column("size"))
+        size = 0
+        async with self._database.reading() as sql:
+            for table in tables:
+                size += (await sql.execute(query, {"name": table})).scalar_one()
+        self._add_figure(f"{what}, in the database", size / count, "bytes")
+
+    async def _measure_keys(self, what: str, count: int, pattern: str) -> None:
+        """Measure keys and delete them, so that the next pattern doesn't count them again."""
+        size = 0
+        async with Redis.from_url(self._installation.valkey.url) as redis:
+            keys = await redis.keys(pattern)
+            for key in keys:
+                size += await redis.memory_usage(key) or 0
+            await redis.delete(*keys)
+        self._add_figure(f"{what}, in Valkey", size / count, "bytes")
+
+    async def _guess(self, players: Sequence[Player], action: Action) -> None:
+        """Let all players guess. Answers are held back, or a slow machine would send more."""
+        self._guesses += len(players) * _GUESSES_PER_STEP
+        await self._messages.pause_queue()
+        for _ in range(_GUESSES_PER_STEP):
+            await act_in_turn(players, action)
+        await self._wait_for_rows(guesses, self._guesses)
+        await self._messages.resume_queue()
+        await self._wait_until_idle()
+
+    async def _wait_until_idle(self) -> None:
+        await self._wait_for_rows(guesses, self._guesses)
+        await self._wait_for_rows(outbox, 0)
+
+    async def _wait_for_rows(self, table: Table, count: int) -> None:
+        async def has_rows() -> bool:
+            async with self._database.reading() as sql:
+                found = await sql.execute(select(func.count()).select_from(table))
+                return bool(found.scalar_one() == count)
+
+        await wait_until(has_rows, f"{table.name} has {count} rows", _MAX_STEP_MS, poll_ms=500)
+
+    def _add_figure(self, what: str, value: float, unit: str) -> None:
+        self.figures.append(Figure(f"{self._title}: {what}", value, unit))
