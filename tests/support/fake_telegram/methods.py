@@ -143,6 +143,7 @@ class Methods:
             on_post=updates.report_delivery,
             acknowledge=updates.acknowledge,
             backoffs_s=self._telegram.webhook_backoffs_s,
+            cross_network=self._telegram.cross_network,
         )
         await updates.set_webhook(webhook)
         return True

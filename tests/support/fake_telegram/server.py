@@ -54,6 +54,7 @@ class Server:
                     if body.startswith((b"{", b"["))
                     else dict(parse_qsl(body.decode()))
                 )
+                await self._telegram.cross_network()
                 await self._answer(request_line.split()[1], content, writer)
         except (
             OSError,
@@ -91,6 +92,7 @@ class Server:
         if fault.date:
             head += f"Date: {fault.date}\r\n"
         head += "\r\n"
+        await self._telegram.cross_network()
         await self._write(head.encode() + body, fault, writer)
 
     def _find_fault(self, method: str, parameters: Json) -> Fault:

@@ -48,6 +48,7 @@ class FakeTelegram:
         commands: the bot's menu, by scope.
         updates: unacknowledged updates.
         webhook_backoffs_s: the waits before a post is repeated; see ``REAL_BACKOFFS_S``.
+        round_trip_ms: each request and each response between Telegram and the bot takes half.
     """
 
     def __init__(
@@ -68,6 +69,7 @@ class FakeTelegram:
         self.has_mini_app = False
         self.webhook_timeout_ms = webhook_timeout_ms
         self.webhook_backoffs_s: Sequence[float] = FAST_BACKOFFS_S
+        self.round_trip_ms = 0
         self.chats: dict[int, Chat] = {}
         self.shared_message_ids = itertools.count(2 + next(ids) % 20_000 * 100_000)
         self.presses: dict[str, Press] = {}
@@ -136,6 +138,11 @@ class FakeTelegram:
         webhook = self.updates.webhook
         assert webhook is not None, "there is no webhook"
         return await asyncio.gather(*(webhook.post(message.update) for _ in range(copies)))
+
+    async def cross_network(self) -> None:
+        """Wait as long as a request or a response travels."""
+        if self.round_trip_ms:
+            await asyncio.sleep(self.round_trip_ms / 2 / 1_000)
 
     def assert_clean(self) -> None:
         """Fail if the bot did something that Telegram forbids."""

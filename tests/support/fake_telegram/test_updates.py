@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import Counter
 from collections.abc import AsyncIterator
 
@@ -110,6 +111,29 @@ async def test_each_chat_has_one_message_in_flight_without_blocking_presses(
     receiver.open.set()
     await telegram.updates.wait_until_acknowledged()
     assert Counter(receiver.posts) == {("s-1", "Room"): 2, ("s-1", "Other"): 2, ("s-1", "press"): 1}
+
+
+async def test_call_takes_a_round_trip_and_acts_halfway(telegram: FakeTelegram, bot: Bot) -> None:
+    telegram.round_trip_ms = 200
+    times_s = [time.monotonic()]
+    telegram.on_call = lambda _: times_s.append(time.monotonic())
+    await bot.get_updates()
+    times_s.append(time.monotonic())
+    sent_s, handled_s, answered_s = times_s
+    assert handled_s - sent_s > 0.09
+    assert answered_s - handled_s > 0.09
+
+
+async def test_each_post_of_a_chat_takes_a_round_trip(
+    telegram: FakeTelegram, receiver: Receiver, room: Chat, ana: User
+) -> None:
+    telegram.round_trip_ms = 100
+    receiver.open.set()
+    started_s = time.monotonic()
+    await room.send(ana, "1")
+    await room.send(ana, "2")
+    await telegram.updates.wait_until_acknowledged()
+    assert time.monotonic() - started_s > 0.19
 
 
 async def test_failed_webhook_requests_are_retried_in_order(

@@ -10,7 +10,7 @@ import asyncio
 import ssl
 import time
 from collections import deque
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Awaitable, Callable, Container, Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -35,6 +35,7 @@ class Webhook:
         on_post: called with each update when its post begins.
         acknowledge: called with each update that got a 2xx response.
         backoffs_s: the wait after each failure of a post.
+        cross_network: delays each request and each response.
     """
 
     def __init__(
@@ -47,6 +48,7 @@ class Webhook:
         on_post: Callable[[Json], None],
         acknowledge: Callable[[Json], None],
         backoffs_s: Sequence[float],
+        cross_network: Callable[[], Awaitable[None]],
     ) -> None:
         self.url = url
         self.last_error = ""
@@ -61,6 +63,7 @@ class Webhook:
         self._on_post = on_post
         self._acknowledge = acknowledge
         self._backoffs_s = backoffs_s
+        self._cross_network = cross_network
         self._lines: dict[tuple[bool, int], deque[Json]] = {}
         self._tasks = {asyncio.create_task(self._abort_late_posts())}
         self._in_flight: dict[asyncio.StreamWriter, float] = {}
@@ -114,8 +117,10 @@ class Webhook:
             self._in_flight[writer] = time.monotonic()
             self._on_post(update)
             try:
+                await self._cross_network()
                 writer.write(f"{self._head}{len(body)}\r\n\r\n".encode() + body)
                 status_line, headers, _ = await read_http(reader)
+                await self._cross_network()
             except BaseException:
                 writer.close()
                 raise
