@@ -5,7 +5,7 @@ from contextlib import suppress
 
 import psutil
 
-from loadtest.verdict import CpuUse
+from loadtest.measurements import CpuUse
 
 
 class CpuMeter:

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from loadtest.verdict import Flood, percentile
+from loadtest.measurements import Flood, percentile
 
 _REFUSALS: Final = {409, 429}
 

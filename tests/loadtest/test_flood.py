@@ -1,5 +1,5 @@
 from loadtest.flood import Offer, Response, summarize_offers, summarize_responses
-from loadtest.verdict import Flood
+from loadtest.measurements import Flood
 
 
 def test_every_offer_is_scored_refused_or_waiting() -> None:

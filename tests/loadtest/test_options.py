@@ -2,33 +2,40 @@ import sys
 
 import pytest
 
+from bot.settings import Settings
 from loadtest.__main__ import main
-from loadtest.options import parse_options
+from loadtest.options import BACKLOG, parse_options
 
 
-def test_defaults_cover_every_entry_point_at_the_promised_rates() -> None:
-    plans = parse_options([]).plans
-    assert {plan.name: plan.rate for plan in plans} == {
-        "guesses-up-polling": 200,
-        "miniapp-up-webhook": 500,
-        "backlog-workers-polling": 500,
-        "backlog-workers-polling-fifo": 500,
-    }
-    assert [plan.name for plan in plans if plan.is_control] == ["backlog-workers-polling-fifo"]
+def test_default_compares_three_queues_and_then_floods_one_process() -> None:
+    assert [plan.name for plan in parse_options([]).plans] == [
+        "backlog-workers-polling-fifo-control",
+        "backlog-workers-polling-no-ceiling-control",
+        "backlog-workers-polling",
+        "guesses-up-polling",
+    ]
 
 
-def test_each_variant_runs_in_the_scenario_that_reveals_its_fault() -> None:
-    plans = parse_options(["--variant", "fifo", "throttled"]).plans
+def test_variants_run_where_their_fault_shows_and_share_one_control() -> None:
+    plans = parse_options(["--variant", "fifo", "delayed", "throttled"]).plans
     assert [plan.name for plan in plans] == [
+        "backlog-workers-polling-fifo-control",
         "backlog-workers-polling-fifo",
+        "backlog-workers-polling-delayed",
         "guesses-up-polling-throttled",
     ]
-    assert not any(plan.is_control for plan in plans)
+
+
+@pytest.mark.parametrize("rooms", [1, 20, 60])
+def test_backlog_fits_into_the_lanes_of_the_default_players(rooms: int) -> None:
+    plan = parse_options(["--flooding-rooms", str(rooms)]).plans[0]
+    assert plan.flooding_rooms == rooms
+    assert rooms * plan.players * Settings.model_construct().player_cap > BACKLOG
 
 
 def test_burst_and_crowd_come_all_at_once_by_default() -> None:
     plans = parse_options(["--scenario", "burst", "crowd", "chats"]).plans
-    paces = ["all at once", "300 people, all at once", "1,000 a second"]
+    paces = ["all at once", "300 people, all at once", "1,000 a second in 20 rooms"]
     assert [plan.pace for plan in plans] == paces
 
 
@@ -36,7 +43,7 @@ def test_several_values_run_every_possible_combination() -> None:
     line = "--scenario all --setup up workers --via polling webhook -- --processes 2"
     options = parse_options(line.split())
     names = {plan.name for plan in options.plans}
-    assert len(names) == 42
+    assert len(names) == 46
     assert "miniapp-up-polling" not in names
     assert options.locust_arguments == ["--processes", "2"]
 
@@ -50,12 +57,13 @@ def test_several_values_run_every_possible_combination() -> None:
         ("--rat 5", "--help"),
         ("--listen 8081", "HOST:PORT"),
         ("--scenario miniapp --via polling", "use --via webhook"),
+        ("--scenario crowd --flooding-rooms 2", "floods one room"),
         ("--web --scenario all", "one run"),
         ("--redis-url redis://x", "--setup staging"),
         ("--setup staging", "--listen"),
         ("--setup staging up", "alone"),
         ("--setup staging --variant fifo", "leave out"),
-        ("--setup staging --scenario backlog", "restarts"),
+        ("--setup staging --scenario backlog", "--setup up or workers"),
         ("--setup staging --listen localhost:1 --redis-url redis://x", "both"),
     ],
 )

@@ -1,0 +1,170 @@
+"""What a run measures."""
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Final
+
+TIMEOUT_S: Final = 30
+"""How long the test waits for an answer or a pause."""
+
+
+class Phase(StrEnum):
+    READY = "waiting for Locust"
+    WARM_UP = "warm-up"
+    ALONE = "alone"
+    OUTAGE = "scoring paused"
+    FLOOD = "flood"
+    SETTLING = "settling"
+    OVER = "over"
+
+
+@dataclass(frozen=True, slots=True)
+class QuietGuess:
+    """An unanswered guess has the timeout as its latency."""
+
+    at_s: float
+    phase: Phase
+    latency_ms: float
+    is_answered: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Sample:
+    """The installation at one moment. None means that a value cannot be observed.
+
+    Attributes:
+        refused_commands: a running total.
+        redis_keys: leaves out the idempotency key of each accepted guess.
+    """
+
+    at_s: float
+    refused_commands: int | None = None
+    unsent_messages: int | None = None
+    redis_keys: int | None = None
+    memory_mb: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Depth:
+    """The backlog at one moment. Without access to Redis, only ``at_telegram`` is known.
+
+    Attributes:
+        queued: all updates and the flooded rooms' guesses, including those in flight.
+        in_flight: the most guesses that one flooded room has in flight.
+    """
+
+    at_s: float
+    at_telegram: int
+    queued: int = 0
+    in_flight: int = 0
+
+    @property
+    def total(self) -> int:
+        return self.at_telegram + self.queued
+
+
+@dataclass(frozen=True, slots=True)
+class Flood:
+    """What had become of the flood when it ended. None means that a value cannot be observed.
+
+    A press, a command or a request counts as scored once it is answered. The latencies include
+    updates that were still waiting.
+    """
+
+    offered: int = 0
+    scored: int | None = None
+    refused: int | None = None
+    waiting: int | None = None
+    garbled: int = 0
+    p50_ms: int | None = None
+    p95_ms: int | None = None
+    max_ms: int | None = None
+
+    def describe(self) -> str:
+        if self.scored is None:
+            return f"{self.offered:,} offered"
+        text = f"{self.scored:,} of {self.offered:,} scored, {self.refused:,} refused, "
+        text += f"{self.waiting:,} waiting"
+        return text if self.p95_ms is None else f"{text}, p95 {self.p95_ms:,} ms"
+
+
+@dataclass(frozen=True, slots=True)
+class CpuUse:
+    """Averages over a phase, in cores. ``others`` is the part of ``busy`` outside the test."""
+
+    cores: int
+    busy: float
+    others: float
+
+
+@dataclass(frozen=True, slots=True)
+class Audit:
+    """``miscounted`` is how far the rounds' guess counters are from their distinct guesses."""
+
+    accepted: int
+    unscored: int
+    miscounted: int
+
+
+@dataclass(slots=True)
+class Measurements:
+    """Filled in during a run. Times count from its start, and None means not observed.
+
+    Attributes:
+        generated: how much of the plan's rate Locust sent in the flood phase.
+        missed: Mini App requests that got no response, or were malformed or unauthorized.
+        lag_ms: the p95 of how late the simulator's timers fired.
+        cpu: this machine's load while the quiet rooms played alone, and beside the flood.
+        backlog: the guesses in the lanes when scoring resumed.
+        cleared_s: from then until the flooded rooms had caught up. None if they never did.
+        pause_ms: from the delivery of /pause until the room was paused.
+    """
+
+    generated: int = 0
+    missed: int = 0
+    lag_ms: float = 0
+    ceiling: int | None = None
+    backlog: int | None = None
+    cleared_s: float | None = None
+    pause_ms: float | None = None
+    audit: Audit | None = None
+    flood: Flood = field(default_factory=Flood)
+    cpu: dict[Phase, CpuUse] = field(default_factory=dict)
+    phase_starts_s: dict[Phase, float] = field(default_factory=dict)
+    guesses: list[QuietGuess] = field(default_factory=list)
+    samples: list[Sample] = field(default_factory=list)
+    depths: list[Depth] = field(default_factory=list)
+
+    def list_latencies_ms(self, phase: Phase) -> list[float]:
+        return [guess.latency_ms for guess in self.guesses if guess.phase is phase]
+
+    def latency_ms(self, phase: Phase, percent: int) -> float:
+        return percentile(self.list_latencies_ms(phase), percent)
+
+    def latency_until_cleared_ms(self, percent: int) -> float:
+        """Return a percentile of the quiet guesses that were sent while the backlog lasted."""
+        lasted_s = math.inf if self.cleared_s is None else self.cleared_s
+        ended_s = self.phase_starts_s[Phase.FLOOD] + lasted_s
+        beside_flood = [guess for guess in self.guesses if guess.phase is Phase.FLOOD]
+        latencies_ms = [guess.latency_ms for guess in beside_flood if guess.at_s <= ended_s]
+        return percentile(latencies_ms, percent)
+
+    def list_flood_depths(self) -> list[Depth]:
+        started_s = self.phase_starts_s[Phase.FLOOD]
+        ended_s = self.phase_starts_s[Phase.SETTLING]
+        return [depth for depth in self.depths if started_s <= depth.at_s < ended_s]
+
+    def describe_clearing(self) -> str:
+        if self.cleared_s is None:
+            return "not cleared"
+        return f"cleared in {self.cleared_s:.1f} s"
+
+
+def percentile(values: Sequence[float], percent: int) -> float:
+    """Return the nearest-rank percentile, or 0 without values."""
+    if not values:
+        return 0
+    rank = math.ceil(len(values) * percent / 100)
+    return sorted(values)[rank - 1]
