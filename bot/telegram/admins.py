@@ -35,6 +35,7 @@ class _Call(NamedTuple):
 
     task: asyncio.Task[float]
     started_at: float
+    is_first: bool
 
     @property
     def patience_s(self) -> float:
@@ -106,9 +107,10 @@ class ChatAdmins:
 
     async def _wait_for_first_list(self, chat_ref: int) -> None:
         """Try twice, so that one failed call doesn't refuse an admin's ``/pause``."""
-        due_at = await asyncio.shield(self._refresh(chat_ref).task)
+        call = self._refresh(chat_ref)
+        due_at = await asyncio.shield(call.task)
         wait_s = due_at - time.monotonic()
-        if chat_ref not in self._lists and wait_s <= _RETRY_S:
+        if call.is_first and chat_ref not in self._lists and wait_s <= _RETRY_S:
             await asyncio.sleep(wait_s + 0.01)  # timers may fire a millisecond early
             await asyncio.shield(self._refresh(chat_ref).task)
 
@@ -136,7 +138,7 @@ class ChatAdmins:
         call = self._calls.get(chat_ref)
         if call is None or (call.task.done() and call.task.result() <= time.monotonic()):
             task = asyncio.create_task(self._call_telegram(chat_ref))
-            call = _Call(task, time.monotonic())
+            call = _Call(task, time.monotonic(), is_first=call is None)
             self._calls[chat_ref] = call
         return call
 

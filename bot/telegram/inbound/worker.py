@@ -10,7 +10,7 @@ import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from itertools import groupby
+from itertools import compress, groupby
 from typing import Final
 
 from cachetools import TTLCache
@@ -68,20 +68,24 @@ class UpdateWorker(PartitionWorkers):
         jobs = sorted(jobs, key=lambda job: job.seq)
         envelopes = [read_envelope(json.loads(job.payload)) for job in jobs]
         if updates.is_urgent(jobs[0].group):
-            await self._handle_controls(envelopes)
+            await self._handle_controls(jobs, envelopes)
         else:
             await self._handle_chat(envelopes)
 
-    async def _handle_controls(self, envelopes: Sequence[Envelope]) -> None:
+    async def _handle_controls(self, jobs: Sequence[Job], envelopes: Sequence[Envelope]) -> None:
         """Run the admins' controls in order. Members' controls join the chat's backlog."""
         sender_refs = {envelope.sender_ref for envelope in envelopes}
         members = await self._admins.verify_members(envelopes[0].chat_ref, sender_refs)
-        await self._move_to_backlog([each for each in envelopes if each.sender_ref in members])
-        for envelope in envelopes:
-            if envelope.sender_ref not in members:
+        may_run = [envelope.sender_ref not in members for envelope in envelopes]
+        if members and len(jobs) == _OPTIONS.batch:
+            # Members may have pushed an admin's earlier control into the next claim.
+            await self._services.updates.of(jobs[0].group).release(compress(jobs, may_run))
+        else:
+            for envelope in compress(envelopes, may_run):
                 await self._handle_once(envelope)
                 # A control that had no effect must have none when it is delivered again.
                 await requests.mark_processed(self._services, envelope.request_id)
+        await self._move_to_backlog([each for each in envelopes if each.sender_ref in members])
 
     async def _move_to_backlog(self, envelopes: Sequence[Envelope]) -> None:
         stored = await self._services.updates.enqueue_many(map(build_job, envelopes))

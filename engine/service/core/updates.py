@@ -15,6 +15,8 @@ REFUSED_GUESSES_CAP: Final = 300
 """Replaces ``CHAT_CAP`` for typed guesses that a paused or full room is going to refuse."""
 SENDER_CAP: Final = 1_000
 """The waiting updates of one sender in one chat."""
+RESERVED_CONTROLS: Final = 10
+"""Replaces ``SENDER_CAP`` in an urgent group that has reached ``CHAT_CAP``."""
 TOTAL_CAP: Final = 100_000
 MEMBERSHIP_LANE: Final = ids.brand(ids.SENDER, 0)
 """Membership changes and migrations share a lane, so they keep their order."""

@@ -5,12 +5,18 @@ from collections.abc import Sequence
 import pytest
 from redis.asyncio import Redis
 
-from bot.telegram.api import Json
+from bot.telegram.api import HANDLER_PATIENCE_S, Json
 from bot.telegram.inbound.inbox import Inbox
 from engine.game.messages import AdminAction, Reason, Refusal
 from engine.service.core.context import Services
 from engine.service.core.requests import OUTBOX_CAP
-from engine.service.core.updates import CHAT_CAP, SENDER_CAP, group_of_chat, urgent_group_of_chat
+from engine.service.core.updates import (
+    CHAT_CAP,
+    RESERVED_CONTROLS,
+    SENDER_CAP,
+    group_of_chat,
+    urgent_group_of_chat,
+)
 from tests.bot.telegram.inbound.entry import (
     build_crowd_updates,
     build_press,
@@ -89,6 +95,7 @@ async def test_admins_pause_passes_a_full_chat_whose_members_flood_it_with_pause
     await stop_backlog(services, group)
     flood = build_crowd_updates(group, "/pause", people=105, each=100)
     await inbox.take(flood + build_updates(group, group.owner, "/pause"))
+    assert await services.updates.count_jobs() == CHAT_CAP + 5 * RESERVED_CONTROLS + 1
     await handle_urgent(services, inbox, group)
     assert await is_paused(playing)
     assert await services.updates.count_jobs() == CHAT_CAP
@@ -129,11 +136,13 @@ async def test_new_admin_is_urgent_although_an_old_list_names_a_member(
     assert await is_paused(playing)
 
 
+@pytest.mark.parametrize("members", [0, 98])
 async def test_controls_of_several_admins_keep_their_order(
-    services: Services, playing: Room, group: Chat, ben: User
+    services: Services, playing: Room, group: Chat, ben: User, members: int
 ) -> None:
     await group.set_status(ben, "administrator")
-    updates = await build_controls(group, group.owner, "/pause", "/resume", "/pause")
+    updates = build_crowd_updates(group, "/pause", people=members, each=1)
+    updates += await build_controls(group, group.owner, "/pause", "/resume", "/pause")
     updates += await build_controls(group, ben, "/resume")
     await deliver_to_new_bot(services, group, updates)
     assert await list_changes(playing) == ["paused", "resumed"] * 2
@@ -214,7 +223,8 @@ async def test_taps_do_not_wait_for_a_lookup_that_hangs(
     monkeypatch.setattr("bot.telegram.members._TIMEOUT_S", 600)
     for method in ("getChatAdministrators", "getChatMember"):
         group.telegram.faults.append(Fault(method, delay_ms=600_000))
-    await inbox.take(await build_controls(group, ben, slow))
+    assert HANDLER_PATIENCE_S < 1
+    await inbox.take(await build_controls(group, ben, *[slow] * 50))  # the waits must not add up
     await inbox.take(await build_tapped_guess(playing, group, ben))
     async with handling(inbox):
         await wait_until(playing.services.guesses.count_jobs, "the tapped guess is accepted")
@@ -230,3 +240,16 @@ async def test_admin_of_an_older_list_pauses_while_a_lookup_hangs(
         group.telegram.faults.append(Fault("getChatAdministrators", times=9, delay_ms=600_000))
         await inbox.take(build_updates(group, group.owner, "/pause"))
         await wait_until(lambda: is_paused(playing), "it is paused", poll_ms=20)
+
+
+async def test_members_control_does_not_block_an_admins_while_redis_is_full(
+    redis: Redis, inbox: Inbox, playing: Room, group: Chat, ben: User
+) -> None:
+    updates = build_updates(group, ben, "/pause") + build_updates(group, group.owner, "/pause")
+    await inbox.take(updates)
+    await redis.config_set("maxmemory", 1)
+    try:
+        async with handling(inbox):
+            await wait_until(lambda: is_paused(playing), "it is paused", poll_ms=20)
+    finally:
+        await redis.config_set("maxmemory", 0)
