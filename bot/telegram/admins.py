@@ -31,7 +31,7 @@ class _AdminList(NamedTuple):
 
 
 class _Call(NamedTuple):
-    """A call of ``getChatAdministrators``. Its task returns when the next call is due."""
+    """A call of ``getChatAdministrators``. Its task's result is the time of the next call."""
 
     task: asyncio.Task[float]
     started_at: float
@@ -67,24 +67,24 @@ class ChatAdmins:
         return await self.is_admin(request.location.chat_ref, request.account.account_ref)
 
     async def is_admin(self, chat_ref: int, sender_ref: int) -> bool | None:
-        """Wait briefly for a list that is due. Return None if Telegram can't say."""
+        """Return None if the sender's rights are unknown after a short wait for Telegram."""
         if sender_ref == chat_ref:  # an anonymous admin, or a private chat
             return True
         await self._wait_briefly(chat_ref)
         rights = await self._look_up(chat_ref, [sender_ref])
         return rights.get(sender_ref)
 
-    async def find_known_members(self, chat_ref: int, sender_refs: Collection[int]) -> set[int]:
+    async def find_known_non_admins(self, chat_ref: int, sender_refs: Collection[int]) -> set[int]:
         """Return the senders that are known not to be admins, without waiting for Telegram.
 
-        While a newer list is on its way, nobody is known: it may name a new admin.
+        The set is empty while a recent call is unanswered, because its list may name a new admin.
         """
         accounts = set(sender_refs) - {chat_ref}
         if not accounts or self._refresh(chat_ref).patience_s:
             return set()
-        return await self._find_members(chat_ref, accounts)
+        return await self._look_up_non_admins(chat_ref, accounts)
 
-    async def verify_members(self, chat_ref: int, sender_refs: Collection[int]) -> set[int]:
+    async def find_non_admins(self, chat_ref: int, sender_refs: Collection[int]) -> set[int]:
         """Return the senders that are not admins. Wait for the chat's first list, however long."""
         accounts = set(sender_refs) - {chat_ref}
         if not accounts:
@@ -93,7 +93,7 @@ class ChatAdmins:
             await self._wait_briefly(chat_ref)
         else:
             await self._wait_for_first_list(chat_ref)
-        return await self._find_members(chat_ref, accounts)
+        return await self._look_up_non_admins(chat_ref, accounts)
 
     async def record_change(self, chat_ref: int, account_ref: int, *, is_admin: bool) -> None:
         change = json.dumps([self._services.clock.now_ms(), is_admin])
@@ -114,7 +114,7 @@ class ChatAdmins:
             await asyncio.sleep(wait_s + 0.01)  # timers may fire a millisecond early
             await asyncio.shield(self._refresh(chat_ref).task)
 
-    async def _find_members(self, chat_ref: int, account_refs: Collection[int]) -> set[int]:
+    async def _look_up_non_admins(self, chat_ref: int, account_refs: Collection[int]) -> set[int]:
         rights = await self._look_up(chat_ref, account_refs)
         return {account_ref for account_ref, is_admin in rights.items() if not is_admin}
 

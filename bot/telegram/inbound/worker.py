@@ -75,17 +75,18 @@ class UpdateWorker(PartitionWorkers):
     async def _handle_controls(self, jobs: Sequence[Job], envelopes: Sequence[Envelope]) -> None:
         """Run the admins' controls in order. Members' controls join the chat's backlog."""
         sender_refs = {envelope.sender_ref for envelope in envelopes}
-        members = await self._admins.verify_members(envelopes[0].chat_ref, sender_refs)
-        may_run = [envelope.sender_ref not in members for envelope in envelopes]
-        if members and len(jobs) == _OPTIONS.batch:
-            # Members may have pushed an admin's earlier control into the next claim.
+        non_admins = await self._admins.find_non_admins(envelopes[0].chat_ref, sender_refs)
+        may_run = [envelope.sender_ref not in non_admins for envelope in envelopes]
+        if non_admins and len(jobs) == _OPTIONS.batch:
+            # The claim is full, so an admin's earlier control may still wait. Let a later claim
+            # run them all in order.
             await self._services.updates.of(jobs[0].group).release(compress(jobs, may_run))
         else:
             for envelope in compress(envelopes, may_run):
                 await self._handle_once(envelope)
-                # A control that had no effect must have none when it is delivered again.
+                # Store the key of a refused control too: a repeated /resume must not end a pause.
                 await requests.mark_processed(self._services, envelope.request_id)
-        await self._move_to_backlog([each for each in envelopes if each.sender_ref in members])
+        await self._move_to_backlog([each for each in envelopes if each.sender_ref in non_admins])
 
     async def _move_to_backlog(self, envelopes: Sequence[Envelope]) -> None:
         stored = await self._services.updates.enqueue_many(map(build_job, envelopes))

@@ -24,7 +24,7 @@ async def test_concurrent_asks_share_a_call_and_the_list_outlasts_a_failure(
     method = "getChatAdministrators"
     async with Bot(telegram.token, base_url=f"{telegram.url}/bot") as bot:
         cache = ChatAdmins(services, bot)
-        assert not await cache.find_known_members(group.id, [1]), "the list is not known yet"
+        assert not await cache.find_known_non_admins(group.id, [1]), "the list is not known yet"
         await asyncio.gather(*(cache.is_admin(group.id, 1) for _ in range(20)))
         telegram.faults.append(Fault(method, times=20, status=status, retry_after_s=wait_s))
         for _ in range(20):
@@ -45,6 +45,6 @@ async def test_change_of_rank_reaches_every_process_until_a_newer_list_replaces_
         await handling.record_change(group.id, ana.id, is_admin=False)
         await handling.record_change(group.id, ben.id, is_admin=True)
         assert not await other.is_admin(group.id, ana.id)
-        assert await other.find_known_members(group.id, [ana.id, ben.id]) == {ana.id}
+        assert await other.find_known_non_admins(group.id, [ana.id, ben.id]) == {ana.id}
         services.clock._offset_ms += 1_000
         assert await later.is_admin(group.id, ana.id)
