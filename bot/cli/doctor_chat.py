@@ -231,10 +231,10 @@ def _build_sample_boards() -> tuple[Board, Board]:
         deadline_ms=time.time_ns() // 1_000_000 + _ROUND_MS,
         remaining_ms=_ROUND_MS,
         best=(),
-        newest=None,
+        latest=(),
         guesses=0,
     )
     codes = drawn.secret[::-1]
     points = rules.count_points(drawn.secret, codes)
     guess = ScoredGuess(theme.emoji_of(codes), points, "Test", PlayerId(PLAYER + _INVALID_ID))
-    return board, replace(board, best=(guess,), newest=guess, guesses=1)
+    return board, replace(board, best=(guess,), latest=(guess,), guesses=1)

@@ -1,28 +1,42 @@
 """Renders the board of an open round.
 
-It always has nine lines, so that its buttons don't move while players tap: the title, the task,
-six lines of clues, and the last guess. Tips fill the lines that the clues don't need yet.
+It has eleven lines, so that its buttons don't move while players tap: the title, the task, the
+clues, and the latest guesses. Tips fill the lines that are not needed yet. A board grows only if
+its answers and clues don't fit.
 """
 
+from collections.abc import Sequence
 from typing import Final
 
 from bot.texts import daily, settings_menu
 from bot.texts.names import cut, name_html
 from bot.texts.translator import Translator, code
 from engine.game.messages import ScoredGuess
-from engine.service.play.views import BOARD_ROWS, Board
+from engine.game.rules import is_probe
+from engine.service.play.views import Board
 
+_LINES: Final = 11
 MAX_NAME_ON_BOARD: Final = 12
 """In graphemes. A wrapped line shifts the buttons, and players tap the wrong one."""
 _MAX_EMOJI_AFTER_LABEL: Final = 7
 """A longer list of emoji needs a line of its own on a small phone."""
 
 
-def render_board(translator: Translator, board: Board, last_line: str) -> str:
-    clues = _list_clues(translator, board)
-    tips = _list_tips(translator, board)[: BOARD_ROWS - len(clues)]
+def render_board(
+    translator: Translator,
+    board: Board,
+    latest: Sequence[ScoredGuess],
+    heading: str,
+    summary: Sequence[str] = (),
+) -> str:
+    """``heading`` stands above the ``latest`` guesses, and a flood's ``summary`` below them."""
     task = translator.text("board_task", **translator.describe_size(board.size))
-    lines = [_render_title(translator, board), task, *tips, *clues, last_line]
+    head = [_render_title(translator, board), task]
+    foot = [*_list_latest(translator, board, latest, heading), *summary]
+    free_lines = _LINES - len(head) - len(foot)
+    clues = _list_clues(translator, board, latest, free_lines)
+    tips = _list_tips(translator, board)[: max(free_lines - len(clues), 0)]
+    lines = [*head, *tips, *clues, *foot]
     if board.pause is not None:  # nobody taps now, so the buttons may move
         lines.append(settings_menu.render_pause(translator, board.pause))
     return "\n".join(lines)
@@ -36,26 +50,51 @@ def _render_title(translator: Translator, board: Board) -> str:
     return f"{title} · {translator.text(f'board_{board.state}', time=time)}"
 
 
-def _list_clues(translator: Translator, board: Board) -> list[str]:
-    """List the best guesses, the marks below their guess, and the emoji that are ruled out."""
+def _list_latest(
+    translator: Translator, board: Board, latest: Sequence[ScoredGuess], heading: str
+) -> list[str]:
+    if not latest:
+        return ["", translator.text("board_empty")]
+    newest, *older = latest
+    lines = [heading, _render_guess(translator, newest, name_tag="b")]
+    lines += [_render_guess(translator, guess) for guess in older]
+    if any(is_probe(guess.emoji) and guess.points > board.best[0].points for guess in latest):
+        lines.append(translator.text("board_probe"))
+    return lines
+
+
+def _render_guess(translator: Translator, guess: ScoredGuess, name_tag: str = "i") -> str:
+    score = translator.render_score(guess.points, len(guess.emoji))
+    name = name_html(cut(guess.name, MAX_NAME_ON_BOARD), name_tag)
+    return f"{code(guess.emoji)} <b>{score}</b> {name}"
+
+
+def _list_clues(
+    translator: Translator, board: Board, latest: Sequence[ScoredGuess], free_lines: int
+) -> list[str]:
+    """List the best guess, the marked guess with its marks, and the emoji that are ruled out.
+
+    Free lines go to the legend of the marks, and then to the next best guesses.
+    """
     ruled_out = _list_ruled_out(translator, board)
+    marked = board.marked.emoji if board.marked else None
+    required = {*board.best[:1], *(guess for guess in board.best if guess.emoji == marked)}
+    free_lines -= len(required) + len(ruled_out)
+    marks = []
+    if board.marked is not None:
+        marks = [daily.draw_marks(board.marked.marks), translator.text("marks_legend")]
+        marks = marks[: max(free_lines, 1)]
+    free_lines -= len(marks)
+    listed = {guess.emoji for guess in (*required, *latest)}
+    others = [guess for guess in board.best if guess.emoji not in listed]
+    shown = required.union(others[: max(free_lines, 0)])
     lines = []
-    for guess in _choose_guesses(board, BOARD_ROWS - len(ruled_out)):
-        score = translator.render_score(guess.points, board.size.places)
-        name = name_html(cut(guess.name, MAX_NAME_ON_BOARD), "i")
-        lines.append(f"{code(guess.emoji)} <b>{score}</b> {name}")
-        if board.marked is not None and board.marked.emoji == guess.emoji:
-            lines.append(daily.draw_marks(board.marked.marks))
+    for guess in board.best:
+        if guess in shown:
+            lines.append(_render_guess(translator, guess))
+        if guess.emoji == marked:
+            lines += marks
     return lines + ruled_out
-
-
-def _choose_guesses(board: Board, lines: int) -> list[ScoredGuess]:
-    """Choose the best guesses that fit. The marked guess is always shown, and takes two lines."""
-    if board.marked is None:
-        return list(board.best[:lines])
-    others = [guess for guess in board.best if guess.emoji != board.marked.emoji]
-    hidden = others[lines - 2 :]
-    return [guess for guess in board.best if guess not in hidden]
 
 
 def _list_ruled_out(translator: Translator, board: Board) -> list[str]:
@@ -69,7 +108,10 @@ def _list_ruled_out(translator: Translator, board: Board) -> list[str]:
 def _list_tips(translator: Translator, board: Board) -> list[str]:
     """List the tips, the most useful first."""
     size = translator.describe_size(board.size)
-    tips = translator.text("board_tips", **size).split("\n")
+    legend = translator.text("marks_legend")
+    tips = translator.text("board_tips", **size, legend=legend).split("\n")
+    if board.marked is not None:  # the legend stands below the marks
+        tips.remove(legend)
     if translator.guess_by == "letters":  # a terminal has no buttons, and says what to type
         return [] if board.best else tips
     return [translator.text(f"how_to_guess_{translator.guess_by}", **size), *tips]

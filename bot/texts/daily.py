@@ -19,6 +19,12 @@ def draw_marks(marks: Iterable[Mark]) -> str:
     return code(_SYMBOLS[mark] for mark in marks)
 
 
+def draw_marks_beside(emoji: Iterable[str], marks: Iterable[Mark]) -> str:
+    """Draw each emoji with its mark, for a text whose lines may not align."""
+    pairs = [each + _SYMBOLS[mark] for each, mark in zip(emoji, marks, strict=True)]
+    return code(" ".join(pairs))
+
+
 def render_marked_guess(translator: Translator, guess: ScoredGuess) -> str:
     """Render a guess in two lines, so that each mark stands below its emoji."""
     score = translator.render_score(guess.points, len(guess.emoji))

@@ -13,7 +13,7 @@ from bot.settings import Settings
 from engine.store.tables import rounds
 from tests.bot.telegram.guessing import live_boards, open_database, read_round, tap
 from tests.support.fake_telegram import Chat, FakeTelegram, Message, User
-from tests.support.waiting import TIMEOUT_S
+from tests.support.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 
@@ -43,7 +43,7 @@ async def test_member_solves_the_code_alone_and_the_group_sees_no_spoiler(
     assert f"Not in the code: \u200e{absent}" in board.text
     await tap(private, ben, *secret, "Guess")
     over = await private.wait_for("in 2 guesses!")
-    assert not live_boards(private)
+    await wait_until(lambda: not live_boards(private), "the board is gone")
     (shared,) = parse_qs(urlsplit(over.keyboard[0][0]["url"]).query)["url"]
     assert shared.replace("\u200e", "").splitlines()[1:3] == [f"{marks} 76%", "🟩🟩🟩🟩🟩 100%"]
     await private.press(ben, over, "▶ Play a round")

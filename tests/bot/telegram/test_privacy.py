@@ -43,9 +43,9 @@ async def test_deleted_player_leaves_no_trace_in_sql_or_redis(
     async with run_bot() as bot:
         _, wrong = await start_round(bot, group, zelda)
         await group.send(zelda, wrong)
-        await group.wait_for("Zelda\u2069, best so far")
+        await group.wait_for("best so far")
         await group.send(ana, wrong)
-        await group.wait_for("Ana\u2069, tried before")
+        await group.wait_for("tried before")
         round_ = await read_round(bot, group)
         await tap(group, zelda, *round_.theme.emoji_of(round_.secret), "Guess")
         await group.wait_for("Zelda\u2069 cracked it!")

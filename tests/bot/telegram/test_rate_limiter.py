@@ -46,6 +46,14 @@ async def test_reveal_and_the_next_board_need_not_wait_when_answers_must(redis: 
         assert await limits.reserve_call(group(1), goes_first=True) == 0
 
 
+async def test_board_may_move_when_edits_must_wait(redis: Redis) -> None:
+    limits = RateLimiter(redis, 10_000)
+    for _ in range(5):
+        assert await limits.reserve_call(group(1), goes_first=True) == 0
+    assert await limits.reserve_call(group(1), goes_first=False, is_board_edit=True) > 500
+    assert await limits.reserve_call(group(1), goes_first=False) <= 500
+
+
 async def test_answers_are_batched_only_while_many_players_guess(redis: Redis) -> None:
     limits = RateLimiter(redis, 10_000)
     waits_ms = [await limits.reserve_call(group(1), goes_first=False) for _ in range(4)]

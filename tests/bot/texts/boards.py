@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
-from itertools import product
+from itertools import islice, permutations, product
 
 from engine.game.messages import MarkedGuess, ScoredGuess
 from engine.game.rules import Mark, Size
 from engine.game.themes import THEMES
 from engine.ids import PlayerId, RoundId
-from engine.service.play.views import BOARD_ROWS, Board
+from engine.service.play.views import BOARD_ROWS, LATEST_ROWS, Board
 
 
 def build_boards(size: Size) -> Iterator[Board]:
@@ -26,16 +26,15 @@ def build_boards(size: Size) -> Iterator[Board]:
         deadline_ms=1,
         remaining_ms=600_000,
         best=(),
-        newest=None,
+        latest=(),
         guesses=0,
     )
     yield empty
     guesses = []
-    for number in range(BOARD_ROWS + 1):
-        row = (emoji * 2)[number : number + size.places]
+    for number, row in enumerate(islice(permutations(emoji, size.places), BOARD_ROWS + 1)):
         guesses.append(ScoredGuess(row, 300 - 20 * number, "Wilhelmine A", PlayerId("PLR1")))
-    for count, absent in product(range(2, len(guesses) + 1), range(size.emoji - size.places + 1)):
+    for count, absent in product(range(1, len(guesses) + 1), range(size.emoji - size.places + 1)):
         best = tuple(guesses[:count])
-        board = replace(empty, best=best, newest=best[-1], ruled_out=emoji[:absent])
+        board = replace(empty, best=best, latest=best[::-1][:LATEST_ROWS], ruled_out=emoji[:absent])
         yield board
         yield replace(board, marked=MarkedGuess(best[-1].emoji, (Mark.ELSEWHERE,) * size.places))

@@ -47,7 +47,7 @@ async def run(troubles: Sequence[str], seed: str, *, is_polling: bool) -> list[O
 
 
 def _report(outcome: Outcome) -> None:
-    counts = f"{outcome.guesses} guesses, {outcome.repeated} answers repeated"
+    counts = f"{outcome.guesses} guesses, {outcome.repeated} reveals repeated"
     if outcome.commands:
         counts = f"{outcome.commands} commands"
     sys.stdout.write(f"{outcome.what}: {counts}\n")
@@ -82,7 +82,7 @@ def main() -> int:
     repeated = sum(outcome.repeated for outcome in outcomes)
     sys.stdout.write(
         f"{len(outcomes)} rounds, {guesses:,} guesses, {commands:,} commands: "
-        f"{breaches} breaches, {repeated} answers seen once more\n"
+        f"{breaches} breaches, {repeated} reveals seen once more\n"
     )
     return 1 if breaches else 0
 

@@ -93,7 +93,7 @@ async def guess_is_shown_on_the_board(case: Case) -> Count:
     _, wrong = await start_round(case.shared.bot, group, group.owner)
     case.fail_next_call(group)
     await group.send(group.owner, wrong)
-    return lambda: any(sent.is_edit and "Last: " in sent.text for sent in group.sent)
+    return lambda: any(sent.is_edit and "Last guess" in sent.text for sent in group.sent)
 
 
 async def round_is_revealed(case: Case) -> Count:

@@ -54,7 +54,7 @@ _IN_CHATS: Final[list[Row]] = [
     #                                                                      400 403 429 5xx timeout
     ("sendMessage",            scenarios.command_is_answered,               (0, 0, 1, 1, 1, 0, 1)),
     ("editMessageText",        scenarios.guess_is_shown_on_the_board,       (1, 0, 1, 1, 1, 1, 1)),
-    ("deleteMessage",          scenarios.round_is_revealed,                 (1, 0, 1, 1, 1, 1, 1)),
+    ("deleteMessage",          scenarios.round_is_revealed,                 (1, 1, 1, 1, 1, 1, 1)),
     ("deleteMessage",          scenarios.notice_is_deleted,                 (0, 0, 1, 1, 1, 1, 1)),
     ("deleteMessage",          scenarios.old_board_is_deleted,              (0, 0, 0, 0, 0, 0, 1)),
     ("editMessageReplyMarkup", scenarios.old_board_loses_its_buttons,       (0, 0, 0, 0, 0, 0, 1)),

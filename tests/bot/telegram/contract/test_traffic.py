@@ -139,9 +139,10 @@ async def change_chat(telegram: FakeTelegram, bot: Settings, ana: User, ben: Use
     data = board.keyboard[0][0]["callback_data"]
 
     async def is_removed_by_press() -> bool:
-        await large.press(ana, board, data=data, is_old=True)
+        await large.press(ana, board, data=data)
         return not board.keyboard
 
+    await large.press(ana, board, data=data, is_old=True)
     await wait_until(is_removed_by_press, "the old board loses its buttons", poll_ms=100)
     for status in ("restricted", "left", "kicked", "member"):
         await large.set_status(ben, status)

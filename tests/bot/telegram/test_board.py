@@ -1,0 +1,219 @@
+"""In a group, the board answers typed guesses and stays at the end of the chat."""
+
+from __future__ import annotations
+
+from itertools import permutations
+
+import pytest
+from redis.asyncio import Redis
+
+from bot.settings import Settings
+from bot.telegram.outbound import posts
+from tests.bot.conftest import RunBot
+from tests.bot.telegram.guessing import (
+    hold_messages,
+    live_boards,
+    read_round,
+    start_round,
+    tap,
+    wait_for_scored,
+)
+from tests.support.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, Fault, Message, User
+from tests.support.waiting import wait_until
+
+pytestmark = [
+    pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True),
+    pytest.mark.usefixtures("large_bucket"),
+]
+
+
+async def open_round(bot: Settings, chat: Chat, reply_to: Message | None = None) -> list[str]:
+    """Start a round, and return 23 different wrong guesses."""
+    await chat.send(chat.owner, "/newgame", reply_to=reply_to)
+    await chat.wait_for("Be the first")
+    round_ = await read_round(bot, chat)
+    _right, *wrong = permutations(round_.theme.emoji_of(round_.secret))
+    return ["".join(guess) for guess in wrong]
+
+
+async def talk(chat: Chat, count: int) -> None:
+    for _ in range(count):
+        await chat.send(chat.owner, "nice weather")
+
+
+def shows_score(board: Message, guess: str, player: User) -> bool:
+    lines = board.text.splitlines()
+    return any(guess in line and "%" in line and player.first_name in line for line in lines)
+
+
+async def type_guess(chat: Chat, player: User, guess: str) -> Message:
+    """Type a guess, and return the only board once it shows the score."""
+
+    def is_answered() -> bool:
+        boards = live_boards(chat)
+        return len(boards) == 1 and shows_score(boards[0], guess, player)
+
+    await chat.send(player, guess)
+    await wait_until(is_answered, "the board answers")
+    return live_boards(chat)[0]
+
+
+async def test_board_is_edited_below_one_guess_and_moves_silently_below_more(
+    bot: Settings, group: Chat, ana: User, ben: User
+) -> None:
+    wrong = await open_round(bot, group)
+    (first,) = live_boards(group)
+    assert await type_guess(group, ben, wrong[0]) is first
+    moved = await type_guess(group, ana, wrong[1])
+    assert moved.id == max(group.messages)
+    assert (first.is_silent, moved.is_silent) == (False, True)
+    assert all(sent.message.keyboard for sent in group.sent)
+    group.telegram.assert_clean()
+
+
+async def test_score_stays_on_the_board_during_the_next_two_guesses(
+    bot: Settings, group: Chat, ana: User, ben: User
+) -> None:
+    wrong = await open_round(bot, group)
+    for guess in wrong[:8]:
+        await group.send(ana, guess)
+    await wait_for_scored(bot, 8)
+    bad_guess = wrong[-1]
+    await type_guess(group, ben, bad_guess)
+    for guess in wrong[8:10]:
+        board = await type_guess(group, ana, guess)
+        assert shows_score(board, bad_guess, ben)
+
+
+async def test_all_guesses_of_a_quick_player_are_answered(
+    bot: Settings, redis: Redis, group: Chat, ben: User
+) -> None:
+    guesses = (await open_round(bot, group))[:12]
+    async with hold_messages(redis):
+        for guess in guesses:
+            await group.send(ben, guess)
+        await wait_for_scored(bot, len(guesses))
+    board = await group.wait_for(guesses[-1])
+    assert all(shows_score(board, guess, ben) for guess in guesses)
+
+
+async def test_tap_on_a_replaced_board_counts_and_keeps_the_draft(
+    bot: Settings, group: Chat, ana: User, ben: User
+) -> None:
+    right, wrong = await start_round(bot, group, ana)
+    round_ = await read_round(bot, group)
+    *first_three, last = round_.theme.emoji_of(round_.secret)
+    (old,) = live_boards(group)
+    await tap(group, ben, *first_three)
+    await talk(group, 1)
+    await type_guess(group, ana, wrong)
+    assert old.is_deleted
+    assert right in await (await group.press(ben, old, last)).answer
+    assert "You cracked it" in await (await group.press(ben, old, "Guess")).answer
+    reveal = await group.wait_for("cracked it")
+    assert reveal.id == max(group.messages)
+    group.telegram.assert_clean()
+
+
+async def test_tapped_guess_brings_the_board_down_after_talk_but_not_too_often(
+    bot: Settings, group: Chat, ana: User, ben: User, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(posts, "_MOVE_MS", 600_000)
+    await start_round(bot, group, ana)
+    (first,) = live_boards(group)
+
+    async def guess_by_taps(player: User, label: str) -> None:
+        await tap(group, player, *[label] * 4, "Guess")
+        await group.wait_for(label * 4)
+
+    await talk(group, 6)
+    await guess_by_taps(ben, first.labels[0])
+    monkeypatch.setattr(posts, "_MOVE_MS", 0)
+    await group.send(ana, "/top")
+    await group.wait_for("rounds with two or more")
+    assert live_boards(group) == [first], "it is young at first, and talk alone never moves it"
+    await guess_by_taps(ana, first.labels[1])
+    await wait_until(lambda: first.is_deleted, "the board has moved")
+    (second,) = live_boards(group)
+    await talk(group, 5)
+    await guess_by_taps(ben, first.labels[2])
+    assert live_boards(group) == [second]
+
+
+async def test_young_board_stays_where_the_bot_sees_only_replies(
+    telegram: FakeTelegram, run_bot: RunBot, group: Chat, ben: User, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    telegram.reads_all = False
+    async with run_bot(read_groups=False) as bot:
+        wrong = await open_round(bot, group)
+        (first,) = live_boards(group)
+        await talk(group, 3)
+        for guess, move_ms in zip(wrong, (600_000, 0), strict=False):
+            monkeypatch.setattr(posts, "_MOVE_MS", move_ms)
+            await group.send(ben, guess, reply_to=first)
+            assert (await group.wait_for(guess) is first) == bool(move_ms)
+
+
+@pytest.mark.parametrize("status", [400, 429])
+async def test_refused_board_leaves_the_chat_its_buttons(
+    telegram: FakeTelegram, bot: Settings, group: Chat, ben: User, status: int
+) -> None:
+    wrong = await open_round(bot, group)
+    (first,) = live_boards(group)
+    retry_after_s = 600 if status == 429 else 0
+    refusal = Fault("sendMessage", group, times=9, status=status, retry_after_s=retry_after_s)
+    telegram.faults.append(refusal)
+    await talk(group, 1)
+    await group.send(ben, wrong[0])
+    await wait_until(lambda: telegram.calls["sendMessage", status], "Telegram has refused")
+    assert await tap(group, ben, first.labels[0])
+    assert not telegram.calls["deleteMessage", 200]
+
+
+async def test_board_whose_confirmation_was_lost_replaces_the_old_one_at_a_press(
+    telegram: FakeTelegram, bot: Settings, group: Chat, ana: User, ben: User
+) -> None:
+    wrong = await open_round(bot, group)
+    (old,) = live_boards(group)
+    telegram.faults.append(Fault("sendMessage", group, drops=True))
+    await talk(group, 1)
+    await group.send(ben, wrong[0])
+    new = await group.wait_for(wrong[0])
+    assert live_boards(group) == [old, new]
+    await tap(group, ana, new.labels[0])
+    await wait_until(lambda: old.is_deleted, "one board is left")
+    assert await type_guess(group, ana, wrong[1]) is new
+
+
+async def test_board_that_an_admin_deleted_comes_back(
+    bot: Settings, group: Chat, ben: User
+) -> None:
+    wrong = await open_round(bot, group)
+    group.delete(live_boards(group)[0])
+    await type_guess(group, ben, wrong[0])
+
+
+@pytest.mark.parametrize("is_in_comments", [False, True])
+async def test_guess_under_another_post_gets_its_own_reply(
+    bot: Settings, group: Chat, ben: User, *, is_in_comments: bool
+) -> None:
+    post, other_post = [await group.send(AUTO_FORWARD, "News") for _ in range(2)]
+    played_post = post if is_in_comments else None
+    wrong = await open_round(bot, group, played_post)
+    guess = await group.send(ben, wrong[0], reply_to=other_post)
+    await wait_until(lambda: len(group.list_comments(other_post)) == 2, "it is answered there")
+    assert group.list_comments(other_post)[-1].reply_to is guess
+    await group.send(ben, wrong[1], reply_to=played_post)
+    board = await group.wait_for(wrong[1])
+    assert (board.reply_to, bool(board.keyboard)) == (played_post, True)
+
+
+async def test_private_chat_keeps_its_answers_and_its_board(
+    telegram: FakeTelegram, bot: Settings, ana: User
+) -> None:
+    private = telegram.private(ana)
+    wrong = await open_round(bot, private)
+    board = await type_guess(private, ana, wrong[0])
+    await private.send(ana, wrong[-1])
+    assert not (await private.wait_for(wrong[-1])).keyboard
+    assert live_boards(private) == [board]
