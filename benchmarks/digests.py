@@ -140,7 +140,7 @@ async def _fill(database: Database) -> None:
     theme = THEMES["fruits"]
     async with database.transaction() as sql:
         for day in range(today - _DAYS, today):
-            await add_code(sql, day, draw(theme, DAILY, random.Random(day)))  # noqa: S311 - the same codes each time
+            await add_code(sql, day, draw(theme, DAILY, random.Random(day)))
     for statement in _FILL:
         async with database.transaction() as sql:
             await sql.execute(text(_SKIP_FOREIGN_KEYS))

@@ -97,10 +97,10 @@ async def measure_drawing(address: str, room: Room, size: str, played: int) -> N
     round_ = await room.round()
     codes = list(permutations(round_.keyboard, round_.size.places))
     codes.remove(round_.secret)
-    guesses = iter(random.Random(1).sample(codes, played + DRAWN))  # noqa: S311 - test data
+    guesses = iter(random.Random(1).sample(codes, played + DRAWN))
 
     async def post_guess() -> None:
-        player = random.randrange(2, 32)  # noqa: S311 - test data
+        player = random.randrange(2, 32)
         await room.post(
             "".join(round_.theme.emoji_of(next(guesses))), Account(player, f"P{player}")
         )
