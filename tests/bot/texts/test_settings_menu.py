@@ -65,6 +65,7 @@ def test_buttons_lead_to_every_choice_and_each_page_fits_a_small_phone(language:
         parse_html(render_page(translator, page, view))
         rows = build_menu_keyboard(translator, page, view).inline_keyboard
         assert len(rows) <= 10
+        assert max(map(len, rows)) <= 6
         buttons = list(chain.from_iterable(rows))
         assert len({button.text for button in buttons}) == len(buttons)
         for button in buttons:
