@@ -60,19 +60,22 @@ class Translator:
         )
 
     def render_score(self, points: int, places: int) -> str:
-        """Render a score: in percent, or in points if a step isn't a whole percent."""
-        if STEP % places == 0:
-            return f"{percent(points, places)}%"
-        return str(points)
+        """Render a score as a rounded percentage."""
+        return f"{percent(points, places)}%"
+
+    def _render_worth(self, points: int, places: int) -> str:
+        """Render what one emoji earns. It says if it is rounded: six times 17% is not 100%."""
+        score = self.render_score(points, places)
+        return f"≈{score}" if points % places else score
 
     def describe_size(self, size: Size) -> dict[str, object]:
         """Return the placeholder values for a size. ``near`` is the score one place off."""
         return {
             "places": size.places,
             "emoji_count": size.emoji,
-            "full": self.render_score(FULL_PLACE, size.places),
-            "near": self.render_score(FULL_PLACE - STEP, size.places),
-            "far": self.render_score(FULL_PLACE - 2 * STEP, size.places),
+            "full": self._render_worth(FULL_PLACE, size.places),
+            "near": self._render_worth(FULL_PLACE - STEP, size.places),
+            "far": self._render_worth(FULL_PLACE - 2 * STEP, size.places),
             "total": self.render_score(size.full_score, size.places),
         }
 

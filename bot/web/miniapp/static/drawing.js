@@ -9,7 +9,7 @@ import { chooseColours, nameOf, paint } from "./players.js";
 import { speak } from "./speech.js";
 import { clearStage, drawStage } from "./stage.js";
 import { isClearable, isFull, scoredDraft, state } from "./state.js";
-import { clockText, pointsText, text } from "./texts.js";
+import { clockText, percentOf, pointsText, text } from "./texts.js";
 
 const NOTICE_MS = 5_000;
 const SHORT_SEAL = 6; // hex digits
@@ -183,17 +183,18 @@ function drawScore() {
   output.classList.toggle("up", gain > 0);
 }
 
-/** The points that the last sent guess gained over the guess it was edited from, or null. */
+/** The percentage points that the last sent guess gained over the guess it was edited from, or null. */
 function gainOf(scored) {
   const { sent } = state;
   if (!sent?.base || sent.guess !== scored.guess.join()) return null;
-  return scored.points - sent.base.points;
+  const { worth } = state.round;
+  return percentOf(scored.points, worth) - percentOf(sent.base.points, worth);
 }
 
 function scoreNote(scored, gain) {
   if (!scored) return state.isWaiting ? text("waiting") : "";
   if (gain === null) return nameOf(scored);
-  const difference = pointsText(Math.abs(gain), state.round.worth);
+  const difference = `${Math.abs(gain)}%`;
   if (gain === 0) return `± ${difference}`;
   return gain > 0 ? `▲ +${difference}` : `▼ −${difference}`;
 }

@@ -1,7 +1,7 @@
 // Explains the marks: in a legend, in the rules, and for screen readers.
 
 import { create } from "./elements.js";
-import { pointsText, text } from "./texts.js";
+import { pointsText, text, worthText } from "./texts.js";
 
 const MARKS = ["in_place", "elsewhere", "absent"];
 const DAILY_TIPS = ["daily_tip_score", "tip_copy", "daily_tip_midnight"];
@@ -16,8 +16,8 @@ export function rulesElements({ worth, keyboard, isDaily, max_guesses: guesses }
     places: worth.length,
     emoji_count: keyboard.length,
     guesses,
-    full: pointsText(worth[0], worth),
-    step: pointsText(worth[0] - worth[1], worth),
+    full: worthText(worth[0], worth),
+    step: worthText(worth[0] - worth[1], worth),
   };
   const examples = MARKS.map(mark => create("p", "example", create("i", mark), text(`rule_${mark}`)));
   const paragraph = name => create("p", "", text(name, values));

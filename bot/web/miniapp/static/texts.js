@@ -49,8 +49,10 @@ const weekdays = new Intl.DateTimeFormat(language, { weekday: "narrow", timeZone
 /** The first letter of a weekday. Days are counted from 1970-01-01. */
 export const dayText = day => weekdays.format(day * 86_400_000);
 
-/** Points as players see them: the percentage, or the points where a percentage would be a fraction. */
-export function pointsText(points, worth) {
-  const places = worth.length;
-  return worth.every(value => value % places === 0) ? `${points / places}%` : `${points}`;
-}
+/** The score that players see: a rounded percentage. */
+export const percentOf = (points, worth) => Math.round(points / worth.length);
+
+export const pointsText = (points, worth) => `${percentOf(points, worth)}%`;
+
+/** What one emoji earns. It says if it is rounded: six times 17% is not 100%. */
+export const worthText = (points, worth) => (points % worth.length ? "≈" : "") + pointsText(points, worth);
