@@ -18,7 +18,6 @@ ROOM_ID = RoomId(f"{ROOM}0KHTOWnGLuC")
         (callback_data.EraseEmoji(ROUND_ID), "e0KHTOWnGLuC"),
         (callback_data.SubmitGuess(ROUND_ID), "g0KHTOWnGLuC"),
         (callback_data.ShowOwnGuesses(ROUND_ID), "m0KHTOWnGLuC"),
-        (callback_data.ShowSeal(ROUND_ID), "s0KHTOWnGLuC"),
         (callback_data.RunCommand(ROOM_ID, "/newgame easy"), "r0KHTOWnGLuC/newgame easy"),
         (callback_data.RunCommand(None, "/rules"), "/rules"),
         (MenuPage(), "o::0:"),

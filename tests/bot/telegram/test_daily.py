@@ -105,11 +105,14 @@ async def test_loser_sees_the_code_and_can_check_its_seal_after_it_closes(
         await private.send(ben, "".join(guess))
     over = await private.wait_for("your last guess")
     assert "".join(right) in over.text
-    press = await private.press(ben, over, "🔒 Fair? Check")
-    assert daily.commitment in await press.answer
+    await private.send(ben, "/newgame")
+    await private.send(ben, "/endgame")
+    await private.send(ben, "/seal")
+    await private.wait_for(daily.commitment, 2)
     assert not any(daily.nonce in sent.text for sent in private.sent)
 
     async with open_database(bot) as database, database.transaction() as sql:
         await sql.execute(update(rounds).where(rounds.c.id == daily.id).values(day=1))
-    await private.press(ben, over, "🔒 Fair? Check")
+    await private.send(ben, "/today")  # a newer daily, which is still secret
+    await private.send(ben, "/seal")
     await private.wait_for(daily.nonce)

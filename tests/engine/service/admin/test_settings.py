@@ -21,7 +21,6 @@ from engine.service.core.context import Outcome, Services
 from engine.service.core.directory import read_player, register_player, register_room
 from engine.service.daily.groups import read_standings
 from engine.service.play.intake import GuessIntake
-from engine.service.play.seals import explain_seal
 from engine.service.privacy import accept_deletion
 from engine.store import rounds
 from engine.store.daily import read_player_zone
@@ -108,8 +107,6 @@ async def test_no_command_of_an_ignored_player_gets_an_answer(room: Room) -> Non
     for command in COMMANDS:
         for location in (room, new_topic):
             await location.post(f"/{command.name}@codemojex_bot", BEN, is_admin=False)
-    seal = await or_refusal(explain_seal(room.services, room.press(BEN), await room.round()))
-    assert seal == Refusal(Reason.IGNORED)
     assert await unsent(room.services) == before
 
 
