@@ -14,6 +14,11 @@ def link_daily(bot_link: str) -> str:
     return f"{bot_link}?start={TODAY}"
 
 
+def link_add_to_group(bot_link: str) -> str:
+    """Return a link that lets a player pick a group, and adds the bot to it."""
+    return f"{bot_link}?startgroup=play"
+
+
 def miniapp_link(username: str, key: bytes, room: RoomId) -> str:
     """Return a signed link that opens a room in the Mini App."""
     return f"https://t.me/{username}?startapp={room}-{sign(key, 'room', room)}"
