@@ -28,6 +28,10 @@ def _match_any(words: Iterable[str]) -> str:
     return rf"(?:{'|'.join(map(re.escape, longest_first))})(?![^\W\d])"
 
 
+def _match_listed(key: str) -> str:
+    return _match_any(_collect_words({key: 0}))
+
+
 _UNITS: Final = _collect_words(
     {
         "typed_seconds": 1,
@@ -41,11 +45,14 @@ _PHRASES: Final = _collect_words(
     {"typed_half_an_hour": 1_800, "typed_an_hour": 3_600, "typed_two_hours": 7_200}
 )
 _NUMBER: Final = r"\d{1,64}(?:[.,\u066b]\d\d?)?"
-_BARE_NUMBER: Final = rf"{_NUMBER}(?![\w:]|[.,]\d)"
+_BARE_NUMBER: Final = r"\d{1,64}(?![\w:]|[.,\u066b]\d)"
+"""Has no fraction, because ``18.30`` is a time of day."""
 _AMOUNT: Final = rf"(?:{_NUMBER} ?{_match_any(_UNITS)}|{_match_any(_PHRASES)})"
-_AND: Final = r",? ?(?:[^\W\d]{1,3} ?)??"
+_AMOUNTS: Final = rf"{_AMOUNT}(?:,? ?(?:{_match_listed('typed_and')} ?)?{_AMOUNT}){{0,2}}"
+_HOURS_AND_MINUTES: Final = rf"\d\d? ?{_match_listed('typed_hours')} ?\d\d?$"
+_FOR: Final = rf"(?:{_match_listed('typed_for')} )?"
 _DURATION: Final = re.compile(
-    rf"(?<![\w.,:]){_AMOUNT}(?:{_AND}{_AMOUNT}){{0,2}}(?: ?{_BARE_NUMBER})?|^{_BARE_NUMBER}"
+    rf"(?<![\w.,:]){_FOR}(?:{_HOURS_AND_MINUTES}|{_AMOUNTS})|^{_BARE_NUMBER}"
 )
 _PART: Final = re.compile(
     rf"(?P<number>{_NUMBER}) ?(?P<unit>{_match_any(_UNITS)})?|(?P<phrase>{_match_any(_PHRASES)})"
@@ -60,9 +67,9 @@ def find_duration(text: str) -> str | None:
 
 
 def read_minutes(text: str) -> int | None:
-    """Return the first duration in a text in minutes, rounded up, or None if there is none."""
-    duration = find_duration(text)
-    if duration is None:
+    """Return a duration in minutes, rounded up, or None if the text has anything else in it."""
+    duration = " ".join(text.lower().split())
+    if find_duration(duration) != duration:
         return None
     seconds = sum(_count_seconds(part) for part in _PART.finditer(duration))
     return math.ceil(round(seconds) / 60)

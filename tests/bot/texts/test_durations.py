@@ -8,11 +8,9 @@ from bot.texts.durations import read_minutes
     ("typed", "minutes"),
     [
         ("30", 30),
-        ("30 for lunch", 30),
-        ("30, back in an hour", 30),
         ("2 hours", 120),
         ("1H", 60),
-        ("for 2 hrs, please", 120),
+        ("for 2 hrs", 120),
         ("1h30", 90),
         ("1h30m", 90),
         ("1 hour and 15 minutes", 75),
@@ -28,13 +26,25 @@ from bot.texts.durations import read_minutes
         ("٣ ساعات", 180),
         ("ساعتين", 120),
         ("ساعة و30 دقيقة", 90),
-        ("5 hungry people", 5),
+        ("5 pm", None),
+        ("2-3 hours", None),
+        ("1 hour or 2 hours", None),
+        ("in 10 minutes", None),
+        ("until tomorrow", None),
+        ("30 for lunch", None),
+        ("an hour and a half", None),
+        ("1m30", None),
+        ("-5 min", None),
+        ("1/2 hour", None),
+        ("18.30", None),
+        ("до 5 часов", None),
+        ("hasta las 5 h", None),
         ("until 5", None),
         ("18:30", None),
         ("the music", None),
     ],
 )
-def test_duration_of_a_pause_is_understood_after_the_allow_list(
+def test_duration_is_understood_in_full_or_not_at_all_after_the_allow_list(
     typed: str, minutes: int | None
 ) -> None:
     reduced = reduce_input(f"/pause {typed}", "our_bot", is_private=False)

@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
+from bot.commands import reduce_input
 from engine.game.days import HOUR_MS, render_clock
 from engine.game.messages import AdminAction, Reason, Refusal, RoundOver
 from engine.game.settings import HOUR, MORNING, OFF, ON, Setting
@@ -155,3 +156,28 @@ async def test_pause_without_a_round_must_be_addressed_to_us(room: Room) -> None
         assert await room.post(command) is Outcome.REFUSED
     for command in ("/pause@codemojex_bot", "/resume", "/pause 30", "/resume"):
         assert await room.post(command) is Outcome.ACCEPTED
+
+
+@pytest.mark.parametrize(
+    ("command", "reason"),
+    [
+        ("/pause 5 pm", Reason.BAD_PAUSE),
+        ("/pause until tomorrow", Reason.BAD_PAUSE),
+        ("/resume in 5 minutes", Reason.EXTRA_WORDS),
+        ("/endgame at 6", Reason.EXTRA_WORDS),
+        ("/ignore for an hour", Reason.EXTRA_WORDS),
+        ("/newgame 2 hours", Reason.UNKNOWN_OPTION),
+        ("/newgame 1 30", Reason.UNKNOWN_OPTION),
+        ("/newgame easy classic", Reason.UNKNOWN_OPTION),
+        ("/settings UTC +3", Reason.BAD_TIME_ZONE),
+    ],
+)
+async def test_command_with_words_that_are_not_understood_is_refused(
+    room: Room, command: str, reason: Reason
+) -> None:
+    await room.post("/newgame")
+    reduced = reduce_input(command, "codemojex_bot", is_private=False)
+    assert reduced is not None
+    await room.post(reduced, replied_to=BEN)
+    assert await room.messages(Refusal) == [Refusal(reason)]
+    assert (await room.board()).state == "open"
