@@ -1,10 +1,12 @@
 """The pages of the menu, and the time zones that it offers."""
 
 from collections import Counter
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from itertools import chain
 
 import pytest
+from telegram import InlineKeyboardButton
 
 from bot.telegram import callback_data
 from bot.telegram.menu_keyboards import build_menu_keyboard
@@ -19,6 +21,7 @@ from engine.service.admin.pause import PauseView
 from engine.service.admin.settings import SettingsView
 from engine.store.bans import IgnoredPlayer, hash_account
 from engine.store.rounds import RoundPlayer
+from tests.bot.texts.test_translations import MAX_LINE
 from tests.support.fake_telegram.text import parse_html
 
 JULY_MS = int(datetime(2027, 7, 1, tzinfo=UTC).timestamp()) * 1_000
@@ -44,6 +47,12 @@ def test_zone_is_offered_by_its_local_name(
     assert labels[time_zone] == label
 
 
+def check_labels(rows: Sequence[Sequence[InlineKeyboardButton]]) -> None:
+    for row in rows:
+        for button in row:
+            assert len(button.text) <= MAX_LINE // len(row), button.text
+
+
 @pytest.mark.parametrize("language", TRANSLATIONS)
 def test_buttons_lead_to_every_choice_and_each_page_fits_a_small_phone(language: str) -> None:
     translator = Translator(language)
@@ -66,6 +75,8 @@ def test_buttons_lead_to_every_choice_and_each_page_fits_a_small_phone(language:
         rows = build_menu_keyboard(translator, page, view).inline_keyboard
         assert len(rows) <= 10
         assert max(map(len, rows)) <= 6
+        if page.offset_minutes is None:  # a long name of a country may be cut: it has a flag
+            check_labels(rows)
         buttons = list(chain.from_iterable(rows))
         assert len({button.text for button in buttons}) == len(buttons)
         for button in buttons:
