@@ -14,6 +14,7 @@ from telegram.error import RetryAfter
 from bot.telegram.api import HANDLER_PATIENCE_S, retry_after_s
 from engine import redis_keys, retries
 from engine.service.core.context import Services
+from engine.service.core.purge import schedule_purge
 from engine.service.core.requests import Request
 
 _FRESH_S: Final = 60
@@ -96,7 +97,9 @@ class ChatAdmins:
         return await self._look_up_non_admins(chat_ref, accounts)
 
     async def record_change(self, chat_ref: int, account_ref: int, *, is_admin: bool) -> None:
-        change = json.dumps([self._services.clock.now_ms(), is_admin])
+        now_ms = self._services.clock.now_ms()
+        await schedule_purge(self._services, now_ms + _STALE_S * 1_000)
+        change = json.dumps([now_ms, is_admin])
         key = redis_keys.admin_change(chat_ref, account_ref)
         await self._services.redis.set(key, change, ex=_STALE_S)
 

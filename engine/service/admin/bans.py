@@ -7,6 +7,7 @@ from engine.game.messages import AdminAction, Message, Reason, RefusedError
 from engine.game.model import Account, Ban, Room
 from engine.ids import ChatId
 from engine.service.core.context import Outcome, Services
+from engine.service.core.purge import schedule_purge
 from engine.service.core.requests import Request, run_room_command
 from engine.service.core.work import UnitOfWork
 from engine.store import bans as ban_store, daily, players, rooms
@@ -80,5 +81,8 @@ async def forget_all_mutes(services: Services, chat_ref: int) -> None:
 
 async def forget_ended_bans(services: Services) -> None:
     """Forget old departures, and timed mutes, whose end Telegram doesn't report."""
+    now_ms = services.clock.now_ms()
     async with services.database.autocommit() as sql:
-        await ban_store.delete_ended_bans(sql, services.clock.now_ms())
+        has_deleted = await ban_store.delete_ended_bans(sql, now_ms)
+    if has_deleted:
+        await schedule_purge(services, now_ms)
