@@ -31,15 +31,18 @@ export function bestMarks({ markedRows, ruledOut, keyboard }) {
   return best;
 }
 
+/** Sort the better guess first. The server names the leader, because only it knows who was scored first. */
+const byRank = (a, b) => b.points - a.points || b.isLeader - a.isLeader || a.seq - b.seq;
+
 /** The best guess of each player, the leader's first. A probe can't win, so it counts as 0 points. */
 export function findStandings(rows) {
   const best = new Map();
   for (const row of rows) {
-    const points = isProbe(row.guess) ? 0 : row.points;
+    const standing = { ...row, points: isProbe(row.guess) ? 0 : row.points };
     const known = best.get(row.player);
-    if (known === undefined || points > known.points) best.set(row.player, { ...row, points });
+    if (known === undefined || byRank(standing, known) < 0) best.set(row.player, standing);
   }
-  return [...best.values()].sort((a, b) => b.points - a.points || a.seq - b.seq);
+  return [...best.values()].sort(byRank);
 }
 
 /** Deduplicate guesses, keeping the first. Sort probes first and the best guess last. */
@@ -49,7 +52,7 @@ function ranked(rows) {
     const name = row.guess.join();
     if (!first.has(name)) first.set(name, row);
   }
-  const rowsByPoints = [...first.values()].sort((a, b) => a.points - b.points || b.seq - a.seq);
+  const rowsByPoints = [...first.values()].sort(byRank).reverse();
   const probes = rowsByPoints.filter(row => isProbe(row.guess));
   return [...probes, ...rowsByPoints.filter(row => !isProbe(row.guess))];
 }
