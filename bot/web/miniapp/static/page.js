@@ -1,5 +1,6 @@
 // Handles player input. Drafts are edited locally; only guesses and new rounds are sent.
 
+import { findStandings, isProbe } from "./codes.js";
 import { LETTERS, draw, drawClock, drawDraft, layOut, notify } from "./drawing.js";
 import { $ } from "./elements.js";
 import { shareResult } from "./ending.js";
@@ -70,8 +71,15 @@ async function guess() {
   if (state.sent === sent) stopWaiting();
   if (refusal) notify(refusal);
   else if (!row.isCounted) notify(explainUncounted(round, row));
-  else vibrateForScore(row.isRight, row.points > (sent.base?.points ?? 0));
+  else reactToScore(round, row, sent.base);
   draw();
+}
+
+function reactToScore(round, row, base) {
+  vibrateForScore(row.isRight, row.points > (base?.points ?? 0));
+  if (round.isDaily || !isProbe(row.guess)) return;
+  const [leader] = findStandings(round.rows);
+  if (row.points > leader.points) notify(text("probe"));
 }
 
 /** In a daily, a scored guess has its own row, and the draft moves on to an empty one. */
