@@ -1,15 +1,21 @@
-"""Draws a simulated chat as Telegram's apps do, for the demo and for the pictures in the docs."""
+"""Draws a simulated chat as Telegram Web does, for the demo and for the pictures in the docs."""
 
 import re
+import time
 from html import escape
 from pathlib import Path
 from typing import Final
 
+import regex
+
+from engine.game.emoji import split_emoji, strip_invisible
 from tests.support.fake_telegram import Chat, Message, User
 from tests.support.fake_telegram.text import Json
 
 STATIC: Final = Path(__file__).with_name("static")
 _TIME: Final = re.compile(r"<tg-time[^>]*>(.*?)</tg-time>")
+_EMOJI: Final = regex.compile(r"(?=\p{Emoji_Presentation}|.\ufe0f)\X")
+_MAX_HUGE_EMOJI: Final = 7
 
 
 def list_visible(chat: Chat) -> list[Message]:
@@ -18,18 +24,31 @@ def list_visible(chat: Chat) -> list[Message]:
 
 def draw(message: Message, viewer: User) -> str:
     """Return a message and its buttons as HTML. ``static/chat.css`` has the style."""
-    content = _TIME.sub(r"\1", message.html) or escape(message.text)
-    if message.reply_to:
-        content = f"<cite>{escape(message.reply_to.text)}</cite>{content}"
-    if message.sender and message.sender is not viewer:
-        content = f'<b class="sender">{escape(message.sender.first_name)}</b>{content}'
+    name = ""
+    if message.sender and message.sender is not viewer and message.chat.kind != "private":
+        name = message.sender.first_name
     rows = ""
     for row in message.keyboard:
         rows += f'<div class="row">{"".join(map(_draw_button, row))}</div>'
     kind = "buttons" if rows else ""
     if message.sender is viewer:
         kind = "mine"
-    return f'<section class="{kind}"><article>{content}</article>{rows}</section>'
+    avatar = f'<span class="avatar" aria-hidden="true">{escape(name[0])}</span>' if name else ""
+    return f'<section class="{kind}">{_draw_bubble(message, name)}{rows}{avatar}</section>'
+
+
+def _draw_bubble(message: Message, name: str) -> str:
+    emoji_count = len(split_emoji(strip_invisible(message.text)))
+    if 0 < emoji_count <= _MAX_HUGE_EMOJI and not message.reply_to:
+        style = f"--count: {emoji_count}"
+        return f'<article class="huge" style="{style}">{escape(message.text)}</article>'
+    head = f'<b class="sender">{escape(name)}</b>' if name else ""
+    if message.reply_to:
+        head += f"<cite>{escape(message.reply_to.text)}</cite>"
+    text = _TIME.sub(r"\1", message.html) or escape(message.text)
+    text = _EMOJI.sub(r'<span class="emoji">\g<0></span>', text)
+    clock = time.strftime("%H:%M", time.localtime(message.sent_ms / 1_000))
+    return f'<article>{head}<span class="text">{text}</span><time>{clock}</time></article>'
 
 
 def _draw_button(button: Json) -> str:

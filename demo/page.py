@@ -117,7 +117,7 @@ class Demo:
         return JSONResponse({})
 
     async def _press(self, chat: Chat, action: _Action) -> dict[str, str]:
-        """Return the ``toast``, or the ``chat`` that the bot's link opens."""
+        """Return the ``toast``, the ``alert``, or the ``chat`` that the bot's link opens."""
         if action.message not in chat.messages or not action.text:
             return {"toast": "This button works only in the real Telegram."}
         press = await chat.press(self._you, chat.messages[action.message], data=action.text)
@@ -125,7 +125,9 @@ class Demo:
         if press.url:
             await self._chats["private"].send(self._you, f"/start {TODAY}")
             return {"chat": "private"}
-        return {"toast": press.answer.result() if press.answer.done() else ""}
+        if not press.answer.done():
+            return {}
+        return {"alert" if press.is_alert else "toast": press.answer.result()}
 
     async def _open_console(self, _request: Request) -> Response:
         grant = Grant(self._you.first_name, is_reader=False, expires_s=int(time.time()) + VALID_S)

@@ -1,10 +1,10 @@
 import { drawPlots } from "./plot.js";
 
 const POLL_MS = 250;
+const TOAST_MS = 3_000;
 const $ = (selector) => document.querySelector(selector);
 const input = $("form input");
 let chat = "group";
-let toastTimer;
 let lastAction = Promise.resolve();
 
 // Sends actions one after the other, so that quick taps keep their order.
@@ -17,10 +17,15 @@ function act(action) {
 }
 
 function showToast(text) {
-  $("#toast").textContent = text;
-  $("#toast").hidden = !text;
-  clearTimeout(toastTimer);
-  toastTimer = setTimeout(() => ($("#toast").hidden = true), 2500 + 40 * text.length);
+  const toast = document.createElement("p");
+  toast.textContent = text;
+  $(".toasts").append(toast);
+  setTimeout(() => toast.remove(), TOAST_MS);
+}
+
+function showAlert(text) {
+  $("#alert").textContent = text;
+  $("dialog").show();
 }
 
 function switchChat(name) {
@@ -29,7 +34,7 @@ function switchChat(name) {
     tab.setAttribute("aria-pressed", tab.value === name);
     $(`#${tab.value}`).hidden = tab.value !== name;
   }
-  showToast("");
+  $(".toasts").replaceChildren();
   scrollToEnd($(`#${name}`));
 }
 
@@ -105,8 +110,10 @@ onButton(".messages", async (button) => {
   const isSlow = button.classList.contains("success"); // a guess waits while scoring is paused
   const answer = await act({ verb: "press", message, text: button.value, isSlow });
   if (answer.chat) switchChat(answer.chat);
-  else showToast(answer.toast ?? "");
+  else if (answer.alert) showAlert(answer.alert);
+  else if (answer.toast) showToast(answer.toast);
 });
+onButton("dialog", () => $("dialog").close());
 $("#show-emoji").addEventListener("click", () => {
   $("#emoji").hidden = !$("#emoji").hidden;
   scrollToEnd($(`#${chat}`));

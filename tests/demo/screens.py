@@ -6,7 +6,7 @@ from pathlib import Path
 
 from playwright.async_api import expect
 
-from tests.demo.test_demo import press, read_secret, run_demo
+from tests.demo.test_demo import run_demo
 from tests.support.browser import SCREENS, open_browser
 
 
@@ -19,9 +19,6 @@ async def photograph(home: Path) -> None:
         await expect(page.locator("#flood-left")).to_have_text("1:31", timeout=60_000)
         await page.get_by_role("button", name="Pause all scoring").click()
         await expect(page.locator("#flood-left")).to_contain_text("1:0")
-        for emoji in read_secret(home)[:2]:
-            await press(page, emoji)
-            await expect(page.locator("#toast")).to_contain_text(emoji)
         await page.screenshot(path=SCREENS / "demo.png")
 
 

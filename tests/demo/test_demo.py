@@ -20,6 +20,11 @@ from engine.game.themes import THEMES
 from tests.support.browser import open_browser
 
 ROOT: Final = Path(__file__).parents[2]
+_KEEP_TOASTS: Final = """() => {
+    const schedule = setTimeout;
+    window.setTimeout = (callback, ms) => ms < 3000 && schedule(callback, ms);
+}"""
+"""On a busy machine, a toast could vanish before the next one appears."""
 
 
 @asynccontextmanager
@@ -85,10 +90,19 @@ async def test_stranger_plays_a_round_pauses_it_and_floods_another_room(tmp_path
         await expect(page.locator("#latency circle").nth(1)).to_be_visible()
         await page.get_by_role("switch", name="Flood another room").click()
 
+        await press(page, "The rules")
+        alert = page.get_by_role("dialog")
+        await expect(alert).to_contain_text("Find 4 of")
+        await alert.get_by_role("button", name="OK").click()
+        await expect(alert).to_be_hidden()
+
+        await page.evaluate(_KEEP_TOASTS)
         secret = read_secret(tmp_path)
+        toasts = page.locator(".toasts p")
         for emoji in secret:
             await press(page, emoji)
-            await expect(page.locator("#toast")).to_contain_text(emoji)
+            await expect(toasts.last).to_contain_text(emoji)
+        await expect(toasts.nth(-len(secret))).to_contain_text(secret[0])
         await press(page, "Guess")
         await expect(chat).to_contain_text("Alex\u2069 cracked it")
         await press(page, "Today's code")

@@ -3,23 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-import html
 from base64 import b64encode
-from collections.abc import Sequence
-from functools import partial
+from collections.abc import Iterable, Sequence
 from itertools import cycle
-from pathlib import Path
 from typing import Final
 
-from playwright.async_api import Browser
+from playwright.async_api import Browser, Page
 from pydantic import SecretStr
 
 from bot.cli.serve import serve_telegram
 from bot.settings import Settings
 from bot.texts.render import Renderer
-from demo.chat import STATIC, draw, list_visible
+from demo.chat import list_visible
 from engine.game.model import Round
-from engine.game.themes import THEMES
 from tests.bot.telegram.guessing import (
     choose,
     open_menu,
@@ -27,54 +23,30 @@ from tests.bot.telegram.guessing import (
     start_round,
     tap,
 )
+from tests.bot.telegram.phone import BIG, SMALL, Screen, show_chat
 from tests.support.browser import SCREENS, fill_screens, open_browser
-from tests.support.fake_telegram import Chat, FakeTelegram, User
+from tests.support.fake_telegram import Chat, FakeTelegram, Press, User
 from tests.support.room import make_daily_guesses
 from tests.support.waiting import wait_until
 
-STYLE: Final = (STATIC / "chat.css").read_text() + Path(__file__).with_suffix(".css").read_text()
-_KEYBOARD: Final = " ".join((*THEMES["fruits"].emoji, *THEMES["animals"].emoji))
-_PLAYERS: Final = {"en": ("Ana", "Ben", "Mira"), "ar": ("لينا", "عمر", "Sam")}
+_PLAYERS: Final = {"en": ("Ana", "Ben", "Mira", "Theo"), "ar": ("لينا", "عمر", "Sam", "نور")}
 
 
 async def take(
     browser: Browser,
-    name: str | None,
+    name: str,
     chat: Chat,
     viewer: User,
     *,
-    toast: str = "",
     last: int = 100,
-    width: int = 390,
+    screen: Screen = SMALL,
     has_keyboard: bool = False,
-    is_small: bool = False,
-) -> bytes:
-    """Draw a chat's last messages, and a toast above them. Save the PNG if it has a ``name``.
-
-    ``has_keyboard``: draw them as a small phone shows them while its emoji keyboard is open.
-    ``is_small``: draw them at that phone's height, without a keyboard.
-    """
-    messages = list_visible(chat)[-last:]
-    title, members = (chat.title, f"{len(chat.members) - 1} members, 1 bot")
-    if chat.kind == "private":
-        title, members = "Codemojex", "bot"
-    aside = f"<aside>{html.escape(toast)}</aside>" if toast else ""
-    height = 640 if has_keyboard or is_small else 200
-    page = await browser.new_page(
-        viewport={"width": width, "height": height}, device_scale_factor=2
-    )
-    footer = f"<footer>{_KEYBOARD}</footer>" if has_keyboard else ""
-    if is_small:
-        footer = "<footer class=closed></footer>"
-    await page.set_content(
-        f"<!doctype html><meta charset=utf-8><style>{STYLE}</style><body class=chat>"
-        f"<header>{html.escape(title)}<small>{members}</small></header>{aside}"
-        f"<main>{''.join(draw(message, viewer) for message in messages)}</main>{footer}"
-    )
-    path = SCREENS / f"{name}.png" if name else None
-    picture = await page.screenshot(path=path, full_page=not footer)
+) -> None:
+    """Save a picture of a chat's ``last`` messages."""
+    page = await browser.new_page(device_scale_factor=2)
+    await show_chat(page, list_visible(chat)[-last:], viewer, screen, has_keyboard=has_keyboard)
+    await page.locator("body").screenshot(path=SCREENS / f"{name}.png")
     await page.close()
-    return picture
 
 
 def make_guesses(round_: Round) -> list[tuple[str, ...]]:
@@ -86,18 +58,41 @@ def make_guesses(round_: Round) -> list[tuple[str, ...]]:
     return [tuple(map(by_letter.__getitem__, row)) for row in rows]
 
 
-async def guess_by_taps(chat: Chat, player: User, guess: Sequence[str], renderer: Renderer) -> None:
-    """Guess, and wait until the board shows it."""
-    label = renderer.text("button_guess")
-    board = [message for message in chat.messages.values() if label in message.labels][-1]
-    for pressed in (*guess, label):
-        press = await chat.press(player, board, pressed)
+async def press_keys(chat: Chat, player: User, labels: Sequence[str]) -> list[Press]:
+    """Press buttons of the newest board, each after the answer to the one before."""
+    presses = []
+    for label in labels:
+        boards = [message for message in list_visible(chat) if label in message.labels]
+        press = await chat.press(player, boards[-1], label)
         await press.answer
+        presses.append(press)
+    return presses
 
-    def is_shown() -> bool:
-        return player.first_name in board.text.split("\n")[-1]
 
-    await wait_until(is_shown, "the board shows the guess")
+async def wait_for_answer(chat: Chat, guess: Sequence[str], renderer: Renderer) -> None:
+    """Wait until the bot shows a guess, and the chat has one board."""
+    label = renderer.text("button_guess")
+    await chat.wait_for("".join(guess))
+
+    def has_one_board() -> bool:
+        return sum(label in message.labels for message in list_visible(chat)) == 1
+
+    await wait_until(has_one_board, "the old board is deleted")
+
+
+async def guess_by_taps(
+    chat: Chat, player: User, guess: Sequence[str], renderer: Renderer
+) -> list[Press]:
+    presses = await press_keys(chat, player, [*guess, renderer.text("button_guess")])
+    await wait_for_answer(chat, guess, renderer)
+    return presses
+
+
+async def guess_by_typing(
+    chat: Chat, player: User, guess: Sequence[str], renderer: Renderer
+) -> None:
+    await chat.send(player, "".join(guess))
+    await wait_for_answer(chat, guess, renderer)
 
 
 async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) -> None:
@@ -125,11 +120,10 @@ async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) ->
         secret = round_.theme.emoji_of(round_.secret)
         for player, guess in zip(cycle((theo, mira, ben, ana)), make_guesses(round_)):
             await guess_by_taps(group, player, guess, Renderer())
-        toast = await tap(group, mira, *secret[:3])
-        await take(browser, "chat-board", group, ben, toast=toast, last=1)
-        await tap(group, mira, *secret[3:], "Guess")
+        await take(browser, "chat-board", group, ben, last=1, screen=Screen(390, None))
+        await tap(group, mira, *secret, "Guess")
         await group.wait_for("cracked it")
-        await take(browser, "chat-reveal-keyboard", group, ben, width=360, has_keyboard=True)
+        await take(browser, "chat-reveal-keyboard", group, ben, has_keyboard=True)
         await photograph_group_daily(browser, bot, group, telegram.private(mira), mira)
         await photograph_round(browser, bot, telegram, "en")
         await photograph_round(browser, bot, telegram, "ar")
@@ -141,43 +135,54 @@ async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) ->
 async def photograph_round(
     browser: Browser, bot: Settings, telegram: FakeTelegram, language: str
 ) -> None:
-    """Take screenshots of a whole round on a small phone, and put them side by side."""
+    """Take screenshots of a whole round: a row for a big phone, and one for a small phone."""
     renderer = Renderer(language)
     players = [telegram.user(name, language_code=language) for name in _PLAYERS[language]]
-    viewer = players[0]
+    viewer, second, third, fourth = players
     group = telegram.supergroup("Codemojex", *players)
     await group.set_status(telegram.bot, "member")
     welcome = await group.wait_for(renderer.text("welcome"))
     group.delete(welcome)
     await group.send(viewer, "/newgame normal fruits")
-    board = await group.wait_for(renderer.text("board_empty"))
+    await group.wait_for(renderer.text("board_empty"))
     round_ = await read_round(bot, group)
+    guesses = make_guesses(round_)
     one, two, three, four, five = round_.theme.emoji_of(round_.secret)
-    shoot = partial(take, browser, None, group, viewer, width=360, is_small=True)
-    pictures = [await shoot()]
-    guesses = [*make_guesses(round_), (one, two, four, three, five)]
-    for number, (player, guess) in enumerate(zip(cycle(players), guesses), start=1):
-        await guess_by_taps(group, player, guess, renderer)
-        if number in {2, 6, 7}:
-            pictures.append(await shoot())
-    press = await group.press(viewer, board, renderer.text("button_rules"))
-    pictures.insert(3, await shoot(toast=await press.answer))
-    await group.send(viewer, f"{one}{two}{three}{four}{five}")
+    page = await browser.new_page()
+    rows: dict[Screen, list[bytes]] = {BIG: [], SMALL: []}
+
+    async def shoot(presses: Sequence[Press] = ()) -> None:
+        for screen, pictures in rows.items():
+            await show_chat(page, list_visible(group), viewer, screen, presses=presses)
+            pictures.append(await page.screenshot())
+
+    await shoot()
+    await guess_by_typing(group, second, guesses[0], renderer)
+    await guess_by_taps(group, third, guesses[1], renderer)
+    await guess_by_typing(group, fourth, guesses[2], renderer)
+    await shoot()
+    await guess_by_typing(group, viewer, guesses[3], renderer)
+    await guess_by_typing(group, second, guesses[4], renderer)
+    presses = await guess_by_taps(group, viewer, guesses[5], renderer)
+    await shoot(presses[-3:])
+    await shoot(await press_keys(group, viewer, [renderer.text("button_mine")]))
+    await guess_by_typing(group, fourth, (one, two, four, three, five), renderer)
+    await shoot()
+    await group.send(third, f"{one}{two}{three}{four}{five}")
     await group.wait_for(renderer.text("secret_was", code=""))
-    pictures.append(await shoot())
-    await join_pictures(browser, f"chat-round-{language}", pictures)
-
-
-async def join_pictures(browser: Browser, name: str, pictures: Sequence[bytes]) -> None:
-    page = await browser.new_page(viewport={"width": 1_128, "height": 640})
-    images = [
-        f'<img width=360 src="data:image/png;base64,{b64encode(picture).decode()}">'
-        for picture in pictures
-    ]
-    style = "display: flex; flex-wrap: wrap; gap: 12px; margin: 12px; background: #555"
-    await page.set_content(f'<!doctype html><body style="{style}">{"".join(images)}')
-    await page.screenshot(path=SCREENS / f"{name}.png", full_page=True)
+    await shoot()
+    await join_pictures(page, f"chat-round-{language}", rows.values())
     await page.close()
+
+
+async def join_pictures(page: Page, name: str, rows: Iterable[Sequence[bytes]]) -> None:
+    content = ""
+    for pictures in rows:
+        sources = [f"data:image/png;base64,{b64encode(picture).decode()}" for picture in pictures]
+        content += "<tr>" + "".join(f'<td><img src="{source}">' for source in sources)
+    style = "border-spacing: 12px; background: #555; text-align: center"
+    await page.set_content(f'<!doctype html><table style="{style}">{content}</table>')
+    await page.locator("table").screenshot(path=SCREENS / f"{name}.png")
 
 
 async def photograph_group_daily(
@@ -191,7 +196,7 @@ async def photograph_group_daily(
     await photograph_daily(browser, bot, private, player)
     await group.send(player, "/today")
     await group.wait_for("The first to crack it")
-    await take(browser, "daily-group", group, player, last=2, width=360)
+    await take(browser, "daily-group", group, player, last=2, screen=Screen(360, None))
 
 
 async def photograph_settings(browser: Browser, bot: Settings, telegram: FakeTelegram) -> None:
@@ -205,7 +210,7 @@ async def photograph_settings(browser: Browser, bot: Settings, telegram: FakeTel
     menu = await open_menu(forum, lina)
     await forum.press(lina, menu, data="c:zone:Europe/Berlin")
     await choose(menu, lina, text("button_pause_all"), text("button_pause_hour"))
-    await take(browser, "settings", forum, lina, last=2, width=360, is_small=True)
+    await take(browser, "settings", forum, lina, last=2)
 
 
 async def photograph_daily(browser: Browser, bot: Settings, private: Chat, player: User) -> None:
@@ -219,7 +224,7 @@ async def photograph_daily(browser: Browser, bot: Settings, private: Chat, playe
             press = await private.press(player, board, label)
             await press.answer
         await private.wait_for(renderer.text("daily_progress", number=number, total=6))
-    await take(browser, "daily-board", private, player, last=1, width=360)
+    await take(browser, "daily-board", private, player, last=1, screen=Screen(360, None))
     await private.send(player, "".join(daily.theme.emoji_of(daily.secret)))
     await private.wait_for(renderer.text("daily_record", played=1, solved=1))
 

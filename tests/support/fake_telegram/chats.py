@@ -171,7 +171,8 @@ class SentText:
 class Press:
     """A callback query. ``answer`` resolves to the text of the toast.
 
-    ``url`` is the link that the bot opens instead of a text.
+    ``url`` is the link that the bot opens instead of a text. With ``is_alert``, the text is shown
+    in a dialog.
     """
 
     id: str
@@ -181,6 +182,7 @@ class Press:
     answer: asyncio.Future[str]
     is_expired: bool
     url: str = ""
+    is_alert: bool = False
     update: Json = field(default_factory=dict, repr=False)
 
 

@@ -314,6 +314,7 @@ class Methods:
                 "query is too old and response timeout expired or query ID is invalid"
             )
         press.url = url
+        press.is_alert = parameters.get("show_alert") in {True, "true"}
         press.answer.set_result(text)
         return True
 

@@ -16,6 +16,8 @@ CHROMIUM_PACKAGES: Final = (
     "chromium-common",
     "fonts-dejavu-core",
     "fonts-noto-color-emoji",
+    "fonts-noto-ui-core",  # Android's Arabic
+    "fonts-roboto-unhinted",  # the font of Telegram Web and Android
     "libatomic1",  # for Playwright's Node.js
 )
 HOSTING_PACKAGES: Final = ("microsocks", "nginx", "pgbouncer")
