@@ -96,8 +96,13 @@ async def test_stranger_plays_a_round_pauses_it_and_floods_another_room(tmp_path
         await alert.get_by_role("button", name="OK").click()
         await expect(alert).to_be_hidden()
 
-        await page.evaluate(_KEEP_TOASTS)
         secret = read_secret(tmp_path)
+        await send(page, "Watch this")
+        await send(page, secret[0] * len(secret))
+        await expect(chat.locator("section:has(.huge) ~ .buttons")).to_contain_text("Alex")
+        await expect(chat.get_by_role("button", name="Guess")).to_have_count(1)
+
+        await page.evaluate(_KEEP_TOASTS)
         toasts = page.locator(".toasts p")
         for emoji in secret:
             await press(page, emoji)
