@@ -16,9 +16,9 @@ from engine.game.rules import is_probe
 from engine.service.play.views import Board
 
 _LINES: Final = 11
-MAX_NAME_ON_BOARD: Final = 12
+MAX_NAME_ON_BOARD: Final = 9
 """In graphemes. A wrapped line shifts the buttons, and players tap the wrong one."""
-_MAX_EMOJI_AFTER_LABEL: Final = 7
+_MAX_EMOJI_AFTER_LABEL: Final = 5
 """A longer list of emoji needs a line of its own on a small phone."""
 
 
