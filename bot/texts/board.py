@@ -79,15 +79,11 @@ def _list_clues(
     ruled_out = _list_ruled_out(translator, board)
     marked = board.marked.emoji if board.marked else None
     required = {*board.best[:1], *(guess for guess in board.best if guess.emoji == marked)}
-    free_lines -= len(required) + len(ruled_out)
-    marks = []
-    if board.marked is not None:
-        marks = [daily.draw_marks(board.marked.marks), translator.text("marks_legend")]
-        marks = marks[: max(free_lines, 1)]
-    free_lines -= len(marks)
+    spare_lines = free_lines - len(required) - len(ruled_out)
+    marks = _list_marks(translator, board, has_room=spare_lines > 1)
     listed = {guess.emoji for guess in (*required, *latest)}
     others = [guess for guess in board.best if guess.emoji not in listed]
-    shown = required.union(others[: max(free_lines, 0)])
+    shown = required.union(others[: max(spare_lines - len(marks), 0)])
     lines = []
     for guess in board.best:
         if guess in shown:
@@ -95,6 +91,13 @@ def _list_clues(
         if guess.emoji == marked:
             lines += marks
     return lines + ruled_out
+
+
+def _list_marks(translator: Translator, board: Board, *, has_room: bool) -> list[str]:
+    if board.marked is None:
+        return []
+    marks = daily.draw_marks(board.marked.marks)
+    return [marks, translator.text("marks_legend")] if has_room else [marks]
 
 
 def _list_ruled_out(translator: Translator, board: Board) -> list[str]:
@@ -111,7 +114,7 @@ def _list_tips(translator: Translator, board: Board) -> list[str]:
     legend = translator.text("marks_legend")
     tips = translator.text("board_tips", **size, legend=legend).split("\n")
     if board.marked is not None:  # the legend stands below the marks
-        tips.remove(legend)
+        tips = [tip for tip in tips if tip != legend]
     if translator.guess_by == "letters":  # a terminal has no buttons, and says what to type
         return [] if board.best else tips
     return [translator.text(f"how_to_guess_{translator.guess_by}", **size), *tips]

@@ -20,8 +20,8 @@ def draw_marks(marks: Iterable[Mark]) -> str:
 
 
 def draw_marks_beside(emoji: Iterable[str], marks: Iterable[Mark]) -> str:
-    """Draw each emoji with its mark, for a text whose lines may not align."""
-    pairs = [each + _SYMBOLS[mark] for each, mark in zip(emoji, marks, strict=True)]
+    """Draw each emoji with its mark, joined so that no line breaks between them."""
+    pairs = [f"{each}\u2060{_SYMBOLS[mark]}" for each, mark in zip(emoji, marks, strict=True)]
     return code(" ".join(pairs))
 
 

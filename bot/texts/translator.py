@@ -64,7 +64,7 @@ class Translator:
         return f"{percent(points, places)}%"
 
     def _render_worth(self, points: int, places: int) -> str:
-        """Render what one emoji earns. It says if it is rounded: six times 17% is not 100%."""
+        """Render what one emoji earns. Put ≈ before a rounded value: six times 17% is not 100%."""
         score = self.render_score(points, places)
         return f"≈{score}" if points % places else score
 

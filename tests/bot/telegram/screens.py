@@ -49,6 +49,10 @@ async def take(
     await page.close()
 
 
+def list_keyboards(chat: Chat) -> list[Message]:
+    return [message for message in list_visible(chat) if message.keyboard]
+
+
 def make_guesses(round_: Round) -> list[tuple[str, ...]]:
     """Six guesses for five places. The first scores 0, and the last brings marks for the third."""
     absent = [code for code in round_.keyboard if code not in round_.secret]
@@ -123,6 +127,7 @@ async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) ->
         await take(browser, "chat-board", group, ben, last=1, screen=Screen(390, None))
         await tap(group, mira, *secret, "Guess")
         await group.wait_for("cracked it")
+        await wait_until(lambda: len(list_keyboards(group)) == 2, "the board is gone")
         await take(browser, "chat-reveal-keyboard", group, ben, has_keyboard=True)
         await photograph_group_daily(browser, bot, group, telegram.private(mira), mira)
         await photograph_round(browser, bot, telegram, "en")
@@ -170,6 +175,7 @@ async def photograph_round(
     await shoot()
     await group.send(third, f"{one}{two}{three}{four}{five}")
     await group.wait_for(renderer.text("secret_was", code=""))
+    await wait_until(lambda: len(list_keyboards(group)) == 1, "the board is gone")
     await shoot()
     await join_pictures(page, f"chat-round-{language}", rows.values())
     await page.close()

@@ -54,5 +54,5 @@ export const percentOf = (points, worth) => Math.round(points / worth.length);
 
 export const pointsText = (points, worth) => `${percentOf(points, worth)}%`;
 
-/** What one emoji earns. It says if it is rounded: six times 17% is not 100%. */
+/** What one emoji earns. A rounded value begins with ≈: six times 17% is not 100%. */
 export const worthText = (points, worth) => (points % worth.length ? "≈" : "") + pointsText(points, worth);
