@@ -77,6 +77,8 @@ def _list_clues(
     Free lines go to the legend of the marks, and then to the next best guesses.
     """
     ruled_out = _list_ruled_out(translator, board)
+    if len(latest) == 1:  # the round's only guess needs no second line
+        return ruled_out
     marked = board.marked.emoji if board.marked else None
     required = {*board.best[:1], *(guess for guess in board.best if guess.emoji == marked)}
     spare_lines = free_lines - len(required) - len(ruled_out)

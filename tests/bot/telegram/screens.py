@@ -25,7 +25,7 @@ from tests.bot.telegram.guessing import (
 )
 from tests.bot.telegram.phone import BIG, SMALL, Screen, show_chat
 from tests.support.browser import SCREENS, fill_screens, open_browser
-from tests.support.fake_telegram import Chat, FakeTelegram, Press, User
+from tests.support.fake_telegram import Chat, FakeTelegram, Message, Press, User
 from tests.support.room import make_daily_guesses
 from tests.support.waiting import wait_until
 

@@ -37,4 +37,6 @@ def build_boards(size: Size) -> Iterator[Board]:
         best = tuple(guesses[:count])
         board = replace(empty, best=best, latest=best[::-1][:LATEST_ROWS], ruled_out=emoji[:absent])
         yield board
-        yield replace(board, marked=MarkedGuess(best[-1].emoji, (Mark.ELSEWHERE,) * size.places))
+        if count > 1:
+            marked = MarkedGuess(best[-1].emoji, (Mark.ELSEWHERE,) * size.places)
+            yield replace(board, marked=marked)
