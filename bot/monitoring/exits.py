@@ -35,7 +35,7 @@ async def record_exit(settings: Settings) -> bool:
                 stored: Any = await redis.set(_build_key(settings), now_s, get=True)
             previous_s = max(previous_s, float(stored or 0))
             is_recorded = True
-    return is_recorded and now_s - previous_s > _RESTART_LOOP_S
+    return is_recorded and abs(now_s - previous_s) > _RESTART_LOOP_S
 
 
 async def forget_exit(settings: Settings) -> bool:

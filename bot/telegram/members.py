@@ -59,7 +59,7 @@ class Members:
         except TelegramError:
             return None
         if is_muted(member):
-            ends_ms = self._services.clock.now_ms() + _LOOKED_UP_MUTE_MS
+            ends_ms = self._services.clock.calendar_ms() + _LOOKED_UP_MUTE_MS
             ends_ms = min(ends_ms, find_mute_end_ms(member) or ends_ms)
             await record_mute(self._services, chat_ref, account_ref, ends_ms)
         return is_in_chat(member)

@@ -51,7 +51,7 @@ class MenuPresses:
     ) -> Outcome:
         ask_if_admin = partial(self._admins.ask_if_admin, request)
         await check_admin(self._services, request, ask_if_admin)
-        age_ms = self._services.clock.now_ms() - menu.date.timestamp() * 1_000
+        age_ms = self._services.clock.calendar_ms() - menu.date.timestamp() * 1_000
         is_offered = action.setting is None or action.setting.is_offered_at(request.location)
         if age_ms > _MAX_AGE_MS or not is_offered:
             raise RefusedError(Reason.STALE_MENU)

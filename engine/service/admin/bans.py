@@ -36,7 +36,9 @@ async def add_ignored(work: UnitOfWork, room: Room, account: Account) -> None:
 async def record_mute(
     services: Services, chat_ref: int, account_ref: int, ends_ms: int | None
 ) -> None:
-    """Save or extend a mute. Without ``ends_ms``, it lasts until ``forget_ban``."""
+    """Save or extend a mute until the calendar time ``ends_ms``, or else until ``forget_ban``."""
+    if ends_ms is not None:
+        ends_ms = services.clock.from_calendar(ends_ms)
     async with services.database.transaction() as sql:
         chat = await rooms.find_chat_id(sql, chat_ref)
         if chat is not None:

@@ -58,7 +58,7 @@ async def read_settings(services: Services, room: Room, page: MenuPage) -> Setti
         players = []
         if page.setting is Setting.IGNORE:
             players = await rounds.list_players_of_newest_round(sql, room.id, _MAX_LISTED_PLAYERS)
-        pause = await read_pause(sql, room)
+        pause = await read_pause(sql, room, services.clock)
     ignored_hashes = {each.account_hash for each in ignored}
     not_ignored = [
         each
@@ -67,7 +67,7 @@ async def read_settings(services: Services, room: Room, page: MenuPage) -> Setti
     ]
     return SettingsView(
         location=room.location,
-        now_ms=services.clock.now_ms(),
+        now_ms=services.clock.calendar_ms(),
         pause=pause,
         time_zone=time_zone,
         digest_hour=settings.digest_hour,
@@ -122,7 +122,7 @@ async def _apply_choice(work: UnitOfWork, request: Request, room: Room, choice: 
             await _change_zone(work, request, room, value)
         case Setting.DIGEST:
             hour = None if value == OFF else int(value)
-            await digests.change_time(sql, room.chat, work.now_ms, digest_hour=hour)
+            await digests.change_time(sql, room.chat, work.calendar_ms, digest_hour=hour)
         case Setting.SIZE:
             await rooms.update_chat(sql, room.chat, default_size=None if value == OFF else value)
         case Setting.STARTERS:
@@ -134,7 +134,7 @@ async def _apply_choice(work: UnitOfWork, request: Request, room: Room, choice: 
 
 
 async def _change_zone(work: UnitOfWork, request: Request, room: Room, time_zone: str) -> None:
-    await digests.change_time(work.sql, room.chat, work.now_ms, time_zone=time_zone)
+    await digests.change_time(work.sql, room.chat, work.calendar_ms, time_zone=time_zone)
     if room.is_private and request.account is not None:
         player = await player_store.save(work.sql, request.account, work.services.ids.mint)
         await player_store.save_chosen_zone(work.sql, player, time_zone)
@@ -149,7 +149,8 @@ async def _change_pause(work: UnitOfWork, request: Request, room: Room, choice: 
         ends_ms = work.now_ms + HOUR_MS
     elif choice.value == MORNING:
         time_zone = await records.read_time_zone(work.sql, room.id)
-        ends_ms = find_next_hour_ms(work.now_ms, MORNING_HOUR, time_zone)
+        morning_ms = find_next_hour_ms(work.calendar_ms, MORNING_HOUR, time_zone)
+        ends_ms = work.services.clock.from_calendar(morning_ms)
     is_forum = choice.setting is Setting.PAUSE_ALL
     await start_pause(work, request, room, ends_ms, is_forum=is_forum)
 

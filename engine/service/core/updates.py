@@ -44,9 +44,15 @@ async def has_updates_before(
 ) -> bool:
     """Whether a chat has an update in one of ``states`` that was stored before a time."""
     group = group_of_chat(chat_ref)
+    lanes = services.updates.of(group)
     for state in states:
-        oldest_us = await services.updates.of(group).find_oldest_us(state, group)
-        if oldest_us is not None and oldest_us < time_ms * 1_000:
+        oldest_us = await lanes.find_oldest_us(state, group)
+        if oldest_us is None:
+            continue
+        # Each queue has its own clock, and they differ once the server's clock was set back.
+        game_now_us = await services.guesses.queues[0].now_us()
+        skew_us = await lanes.now_us() - game_now_us
+        if oldest_us - skew_us < time_ms * 1_000:
             return True
     return False
 

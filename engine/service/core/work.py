@@ -53,6 +53,10 @@ class UnitOfWork:
     def now_ms(self) -> int:
         return self.services.clock.now_ms()
 
+    @property
+    def calendar_ms(self) -> int:
+        return self.services.clock.calendar_ms()
+
     def send(self, room: Room, content: Message, reply_to: int | None = None) -> None:
         """Add a message to the outbox. An ``AdminAction`` also adds a board update."""
         self.new_messages.append(self.create_message(room, content, reply_to))

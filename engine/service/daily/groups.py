@@ -18,7 +18,7 @@ async def join_group(services: Services, location: ChatLocation, account: Accoun
 
     A group that ignores the player gets none of their results.
     """
-    now_ms = services.clock.now_ms()
+    now_ms = services.clock.calendar_ms()
     async with services.database.chat_transaction(location.chat_ref) as sql:
         room = await rooms.lock_at(sql, location, services.ids.mint)
         await rooms.lock_chat(sql, room.chat)  # wait for a concurrent /ignore
@@ -33,7 +33,7 @@ async def join_group(services: Services, location: ChatLocation, account: Accoun
 
 async def read_standings(services: Services, location: ChatLocation) -> DailyStandings:
     """Read who has solved the code of a group's local date."""
-    now_ms = services.clock.now_ms()
+    now_ms = services.clock.calendar_ms()
     async with services.database.reading() as sql:
         group = await rooms.find_chat_settings(sql, location.chat_ref)
         if group is None:

@@ -20,7 +20,7 @@ async def revoke_all_links(services: Services, operator: Operator) -> None:
 
 
 async def revoke_link(services: Services, operator: Operator, issued_ms: int) -> None:
-    at_ms = max(issued_ms, services.clock.now_ms())  # the issuer's clock may be ahead
+    at_ms = max(issued_ms, services.clock.calendar_ms())  # the issuer's clock may be ahead
     await _save(services, operator, _name_link(issued_ms), at_ms)
 
 

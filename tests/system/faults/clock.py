@@ -52,6 +52,8 @@ class Clock(selectors.DefaultSelector):
         with (
             patch("time.monotonic", lambda: self.now_s),
             patch("time.monotonic_ns", lambda: int(self.now_s * 1e9)),
+            # Skipped time is not a correction of the server's clock, so dates move with it.
+            patch("engine.lanes.Lanes.read_ahead_us", return_value=0),
         ):
             yield
 

@@ -77,6 +77,6 @@ async def play_from(group: Room, account: Account, wrong_guesses: int = 0) -> No
 
 async def write_all_due_digests(services: Services) -> None:
     async with services.database.reading() as sql:
-        due = await digests.find_due_chats(sql, services.clock.now_ms(), 100)
+        due = await digests.find_due_chats(sql, services.clock.calendar_ms(), 100)
     for chat in due:
         await write_digest(services, chat)

@@ -1,0 +1,136 @@
+"""The server's clock was ahead, and is set back."""
+
+from collections.abc import Callable
+
+import pytest
+
+from engine import redis_keys
+from engine.game.days import DAY_MS, HOUR_MS
+from engine.game.messages import AdminAction, Digest
+from engine.ids import UPDATE
+from engine.lanes import Submission
+from engine.service.admin.pause import end_due_pauses
+from engine.service.core import updates
+from engine.service.core.context import Outcome, Services
+from engine.service.core.directory import register_player
+from engine.service.daily.rounds import close_past_dailies, read_daily_results
+from engine.service.play.rounds import end_due_rounds
+from engine.service.workers.maintenance import Maintenance
+from tests.engine.service.daily.playing import (
+    Calendar,
+    play,
+    play_from,
+    private_chat,
+    write_all_due_digests,
+)
+from tests.support.room import ANA, Room, age_jobs, score_all
+
+PassTime = Callable[[int], None]
+
+pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+
+
+async def set_clock_back(services: Services, pass_time: PassTime, step_ms: int) -> None:
+    """Leave the queue's time as it is, and make the server's time earlier by ``step_ms``."""
+    await age_jobs(services, "cm", step_ms // 1_000)
+    await services.clock.sync()
+    pass_time(-step_ms)
+
+
+async def test_round_keeps_its_time_and_shows_the_corrected_deadline(
+    services: Services, room: Room, pass_time: PassTime
+) -> None:
+    true_ms = services.clock.now_ms()
+    pass_time(3 * HOUR_MS)
+    await room.post("/newgame")
+    await set_clock_back(services, pass_time, 3 * HOUR_MS)
+    board = await room.board()
+    assert board.remaining_ms == pytest.approx(600_000, abs=60_000)
+    assert board.deadline_ms == pytest.approx(true_ms + 600_000, abs=60_000)
+    pass_time(11 * 60_000)
+    await end_due_rounds(services)
+    assert await room.is_over()
+
+
+async def test_pause_shows_the_corrected_end_and_ends_on_time(
+    services: Services, room: Room, pass_time: PassTime
+) -> None:
+    ends_ms = pytest.approx(services.clock.now_ms() + HOUR_MS, abs=60_000)
+    pass_time(3 * HOUR_MS)
+    await room.post("/newgame")
+    await room.post("/pause 60")
+    await set_clock_back(services, pass_time, 3 * HOUR_MS)
+    pause = (await room.board()).pause
+    assert pause is not None
+    assert pause.ends_ms == ends_ms
+    pass_time(HOUR_MS)
+    await end_due_pauses(services)
+    assert (await room.messages(AdminAction))[-1].change == "pause_over"
+
+
+async def test_player_who_started_tomorrows_daily_plays_it_after_todays(
+    services: Services, pass_time: PassTime
+) -> None:
+    today = Calendar(services, pass_time).first_day
+    private = private_chat(services, ANA)
+    pass_time(DAY_MS)
+    await private.post("/today")
+    tomorrows = await private.round()
+    await set_clock_back(services, pass_time, DAY_MS)
+    await play(services, ANA)
+    pass_time(DAY_MS)
+    await private.post("/today")
+    assert not await close_past_dailies(services)
+    assert (await private.round()).id == tomorrows.id
+    assert (await private.board()).state == "open"
+    assert await private.post(await private.secret()) is Outcome.ACCEPTED
+    await score_all(services)
+    results = await read_daily_results(services, await register_player(services, ANA))
+    assert [result.day for result in results] == [today, today + 1]
+
+
+async def test_digests_go_on_after_a_clock_that_was_a_year_ahead(
+    services: Services, room: Room, pass_time: PassTime
+) -> None:
+    today = Calendar(services, pass_time).first_day
+    pass_time(365 * DAY_MS)
+    await play_from(room, ANA)
+    pass_time(DAY_MS)
+    await write_all_due_digests(services)
+    await set_clock_back(services, pass_time, 366 * DAY_MS)
+    await write_all_due_digests(services)
+    await play_from(room, ANA)
+    pass_time(DAY_MS)
+    await write_all_due_digests(services)
+    assert [digest.day for digest in await room.messages(Digest)] == [today + 365, today]
+
+
+async def test_round_waits_for_an_update_whose_queue_is_further_ahead(
+    services: Services, room: Room, pass_time: PassTime
+) -> None:
+    await age_jobs(services, "cm.updates", 3_600)
+    await room.post("/newgame")
+    group = updates.group_of_chat(room.location.chat_ref)
+    await services.updates.enqueue_many([Submission(group, services.ids.mint(UPDATE), b"")])
+    pass_time(11 * 60_000)
+    await end_due_rounds(services)
+    assert not await room.is_over()
+
+
+async def test_guess_counts_in_a_partition_that_is_further_ahead(
+    services: Services, room: Room
+) -> None:
+    await room.post("/newgame")
+    await age_jobs(services, "cm", 3_600)  # without a sync, as if the clock were another queue's
+    await room.post(await room.secret())
+    await score_all(services)
+    assert (await room.round()).winner is not None
+
+
+async def test_lock_of_a_killed_poller_expires_soon(
+    services: Services, pass_time: PassTime
+) -> None:
+    await services.redis.set(redis_keys.POLLING_LOCK, "killed", px=3 * HOUR_MS)
+    await set_clock_back(services, pass_time, 3 * HOUR_MS)
+    await Maintenance(services).shorten_blocking_keys()
+    assert await services.redis.ttl(redis_keys.POLLING_LOCK) <= 20
