@@ -5,6 +5,7 @@ import fcntl
 import os
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
@@ -18,6 +19,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from bot.errors import ProgramError
+from bot.runtime import valkey_files
 from bot.runtime.programs import CondaPackage, InstallError, read_version
 
 VALKEY: Final = CondaPackage("valkey-server", "9.*", Path(__file__).with_name("valkey.lock"))
@@ -27,7 +29,9 @@ _MIN_MAJOR_VERSION: Final = 7  # the first with flags in Lua scripts
 _GUARD: Final = Path(__file__).with_name("valkey_guard.py")
 _LOCK_S: Final = 2.0
 _START_S: Final = 20.0
+_FROZEN_S: Final = 30.0  # an SD card can stall a write for many seconds
 _POLL_S: Final = 0.005
+_MIN_FREE_BYTES: Final = 1_000_000
 
 
 class EmbeddedValkey:
@@ -72,11 +76,26 @@ class EmbeddedValkey:
 
     def __enter__(self) -> Self:
         make_data_dir(self.data_dir)
+        self._check_free_space()
+        try:
+            self._open()
+        except OSError as error:
+            raise ProgramError(
+                f"the embedded Valkey did not start ({error}); check that the disks of "
+                f"{self.data_dir} and /tmp have free space, and that this user may write there"
+            ) from None
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    def _open(self) -> None:
         binary = self._binary or choose_server(self.data_dir)
         with contextlib.ExitStack() as stack:
             lock = os.open(self.data_dir / "lock", os.O_RDWR)
             stack.callback(os.close, lock)
             self._acquire(lock)
+            valkey_files.repair(self.data_dir)
             # A socket's path has at most 107 bytes. The data directory and TMPDIR may be longer.
             socket_dir = tempfile.mkdtemp(prefix="codemojex-", dir="/tmp")
             stack.callback(shutil.rmtree, socket_dir, ignore_errors=True)
@@ -84,13 +103,16 @@ class EmbeddedValkey:
             os.truncate(lock, 0)
             os.pwrite(lock, f"{os.getpid()}\n{self.url}".encode(), 0)
             self._process = stack.enter_context(self._start(binary, lock))
-            stack.callback(self._process.terminate)
-            self._wait_until_ready(self._process)
+            stack.callback(_stop, self._process)
+            self._wait_until_ready(self._process, binary)
             self._stack = stack.pop_all()
-        return self
 
-    def __exit__(self, *_: object) -> None:
-        self._stack.close()
+    def _check_free_space(self) -> None:
+        if shutil.disk_usage(self.data_dir).free < _MIN_FREE_BYTES:
+            raise ProgramError(
+                f"the disk of {self.data_dir} is full; delete files outside that directory, and "
+                "start again. No accepted guess is lost"
+            )
 
     def _acquire(self, lock: int) -> None:
         """Lock the data directory."""
@@ -125,7 +147,7 @@ class EmbeddedValkey:
                 start_new_session=True,  # Ctrl-C must not end the server before this process
             )
 
-    def _wait_until_ready(self, process: subprocess.Popen[bytes]) -> None:
+    def _wait_until_ready(self, process: subprocess.Popen[bytes], binary: Path) -> None:
         deadline_s = time.monotonic() + _START_S
         with Redis.from_url(self.url, retry=Retry(NoBackoff(), 0), socket_timeout=1) as client:
             while process.poll() is None and time.monotonic() < deadline_s:
@@ -137,12 +159,54 @@ class EmbeddedValkey:
                     time.sleep(_POLL_S)
                 else:
                     return
-        raise ProgramError(f"the embedded Valkey did not start; {self.read_log_tail()}")
+        valkey_files.refuse_damage(self.data_dir, binary, self._log.read_text(errors="replace"))
+        raise ProgramError(f"the embedded Valkey did not start; {self._read_log_tail()}")
 
-    def read_log_tail(self) -> str:
+    def check_reachable(self) -> None:
+        """Ping the server on a new connection. This blocks, for up to 30 s.
+
+        Raises:
+            ProgramError: the server has ended, has lost its socket, or was frozen and is killed.
+        """
+        advice = "start again. No accepted guess is lost"
+        if self._process is None or self.pid is None:
+            self._check_free_space()
+            raise ProgramError(
+                f"the embedded Valkey ended, perhaps for lack of memory; {advice}. If it ends "
+                f"again, {self._read_log_tail()}"
+            )
+        path = self.url.removeprefix("unix://")
+        try:
+            _ping(path)
+        except FileNotFoundError:
+            raise ProgramError(f"the embedded Valkey lost its socket {path}; {advice}") from None
+        except TimeoutError:
+            self._process.kill()
+            raise ProgramError(
+                f"the embedded Valkey did not answer for {_FROZEN_S:.0f} s; {advice}"
+            ) from None
+
+    def _read_log_tail(self) -> str:
         """Return the path and the last lines of the server's log, for an error message."""
         lines = self._log.read_text(errors="replace").splitlines()[-5:]
         return f"its log {self._log} ends: {' | '.join(lines) or '(empty)'}"
+
+
+def _ping(path: str) -> None:
+    # A connection fails while the server is ending. The next check reports that.
+    with socket.socket(socket.AF_UNIX) as connection, contextlib.suppress(ConnectionError):
+        connection.settimeout(_FROZEN_S)
+        connection.connect(path)
+        connection.sendall(b"PING\r\n")
+        connection.recv(64)
+
+
+def _stop(process: subprocess.Popen[bytes]) -> None:
+    process.terminate()
+    try:
+        process.wait(_FROZEN_S)
+    except subprocess.TimeoutExpired:
+        process.kill()
 
 
 def end_with_this_process(*command: str) -> list[str]:
@@ -172,7 +236,7 @@ def save_snapshot(data_dir: Path, url: str) -> Path:
 
 def place_snapshot(data_dir: Path, snapshot: IO[bytes]) -> None:
     """Write a snapshot where a new server looks for its append-only file."""
-    folder = data_dir / "appendonlydir"
+    folder = data_dir / valkey_files.FOLDER
     folder.mkdir(parents=True)
     with (folder / "appendonly.aof.1.base.rdb").open("wb") as base:
         shutil.copyfileobj(snapshot, base)
@@ -206,14 +270,16 @@ def choose_server(data_dir: Path) -> Path:
     """
     choice = data_dir / "server-path"
     if choice.exists():
-        binary = Path(choice.read_text().strip())
+        binary = Path(choice.read_text(errors="replace").strip())
+        if not binary.is_absolute():  # a power cut has left the file empty, or full of zeros
+            return _find_server_on_path() or _require_valkey(data_dir)
         if not binary.is_file():
             raise ProgramError(
                 f"{data_dir} was written by {binary}, which is gone; install it again, or name "
                 "its replacement in CODEMOJEX_VALKEY_SERVER"
             )
         return binary
-    if (data_dir / "appendonlydir").exists():
+    if (data_dir / valkey_files.FOLDER).exists():
         return _require_valkey(data_dir)
     binary = provide_server()
     if not VALKEY.is_installed:

@@ -4,7 +4,10 @@ Purges run at fixed times, so any number of deletions causes at most two a day.
 """
 
 import asyncio
+import shutil
+from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, Final
 
 import structlog
@@ -35,10 +38,15 @@ async def schedule_purge(services: Services, deleted_ms: int) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Purger:
-    """Runs scheduled purges. The files of external servers are left to their operators."""
+    """Runs scheduled purges. The files of external servers are left to their operators.
+
+    Attributes:
+        damaged_copy: the folder in which a repair keeps a copy of the embedded Valkey's files.
+    """
 
     services: Services
     is_redis_embedded: bool
+    damaged_copy: Path | None = None
 
     async def run(self, stop: asyncio.Event) -> None:
         await repeat(self.purge_files, _CHECK_S, stop, stop)
@@ -54,6 +62,9 @@ class Purger:
         is_complete = await self.services.database.purge()
         if self.is_redis_embedded:
             is_complete &= await self._rewrite_append_only_file(stop)
+        if self.damaged_copy is not None:
+            with suppress(FileNotFoundError):
+                await asyncio.to_thread(shutil.rmtree, self.damaged_copy)
         if not is_complete:
             _log.warning("purge_incomplete", todo="check the free disk space; retrying in an hour")
             return

@@ -20,8 +20,9 @@ from redis.exceptions import RedisError
 
 from bot.errors import ProgramError
 from bot.runtime import valkey, valkey_guard
+from bot.runtime.startup import watch_server
 from bot.runtime.valkey import EmbeddedValkey, find_running_valkey, provide_server
-from tests.support.waiting import is_running, wait_until
+from tests.support.waiting import TIMEOUT_S, is_running, wait_until
 
 OWNER = """
 import sys
@@ -99,6 +100,46 @@ async def test_server_exits_on_a_full_disk_and_recovers_once_space_is_freed(
         assert "AOF" in (tmp_path / "data" / "valkey.log").read_text()
     with EmbeddedValkey(tmp_path / "data", binary=provide_server()) as server:
         assert answered <= await read_keys(server)
+
+
+@pytest.mark.parametrize(
+    ("accident", "error"),
+    [(signal.SIGKILL, "ended"), (signal.SIGSTOP, "did not answer"), (None, "lost its socket")],
+)
+async def test_unreachable_server_ends_the_program_and_a_restart_loses_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, accident: signal.Signals | None, error: str
+) -> None:
+    with EmbeddedValkey(tmp_path) as server:
+        async with AsyncRedis.from_url(server.url) as client:
+            await client.set("kept", "yes")
+        server.check_reachable()
+        assert server.pid is not None
+        if accident is None:
+            await asyncio.to_thread(os.unlink, server.url.removeprefix("unix://"))
+        else:
+            os.kill(server.pid, accident)
+        if accident is signal.SIGSTOP:
+            monkeypatch.setattr(valkey, "_FROZEN_S", 0.05)
+        with pytest.raises(ProgramError, match=f"{error}.*; start again"):
+            await asyncio.wait_for(watch_server(server, asyncio.Event()), TIMEOUT_S)
+    with EmbeddedValkey(tmp_path) as server:
+        assert await read_keys(server) == {b"kept"}
+
+
+def test_frozen_server_does_not_block_the_exit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(valkey, "_FROZEN_S", 0.05)
+    with EmbeddedValkey(tmp_path) as server:
+        assert server.pid is not None
+        os.kill(server.pid, signal.SIGSTOP)
+    assert server.pid is None
+
+
+def test_start_on_a_full_disk_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(valkey, "_MIN_FREE_BYTES", sys.maxsize)
+    with pytest.raises(ProgramError, match="is full; delete files outside"):
+        EmbeddedValkey(tmp_path).__enter__()
 
 
 async def test_server_exits_when_its_parent_is_killed(

@@ -1,0 +1,162 @@
+"""Repairs the embedded Valkey's files after a power cut, and explains other damage.
+
+A manifest lists a base file, which is a snapshot, and incremental files with the later commands:
+https://valkey.io/topics/persistence/
+"""
+
+import filecmp
+import os
+import re
+import shlex
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from bot.errors import ProgramError
+
+FOLDER: Final = "appendonlydir"
+COPY: Final = "appendonlydir.damaged"
+"""Contains personal data, so the next purge deletes it."""
+
+_MANIFEST: Final = "appendonly.aof.manifest"
+_UNFINISHED_FILES: Final = ("temp-rewriteaof-*.aof", "temp-[0-9]*.rdb")
+_DAMAGE_IN_LOG: Final = re.compile(
+    "reading the append only file|Unable to obtain the AOF file|AOF MANIFEST FILE ERROR"
+    "|Error reading the RDB base file|Internal error in RDB|RDB has duplicated key"
+)
+
+_log = structlog.get_logger(__name__)
+
+
+def repair(data_dir: Path) -> None:
+    """Make the repairs that lose no complete write. No server may be running.
+
+    Raises:
+        ProgramError: the files have damage that Valkey would ignore, and so lose data silently.
+    """
+    for pattern in _UNFINISHED_FILES:
+        for unfinished in data_dir.glob(pattern):  # no purge would remove their personal data
+            unfinished.unlink()
+    folder = data_dir / FOLDER
+    bases = _list_files(folder, "base")
+    increments = _list_files(folder, "incr")
+    if len(bases) == len(increments) == 1:  # during a rewrite, only the manifest knows the order
+        _restore_manifest(folder, bases[0], increments[0])
+    has_empty_base = any(base.stat().st_size == 0 for base in bases)
+    lacks_manifest = bool(increments) and not (folder / _MANIFEST).exists()
+    if has_empty_base or lacks_manifest:
+        _keep_copy(folder)
+        raise ProgramError(_advise_removal(folder))
+    if increments:
+        _trim_zeros(increments[-1])
+
+
+def _list_files(folder: Path, kind: str) -> list[Path]:
+    return sorted(folder.glob(f"appendonly.aof.*.{kind}.???"), key=_read_sequence)
+
+
+def _read_sequence(file: Path) -> int:
+    return int(file.name.split(".")[2])
+
+
+def _restore_manifest(folder: Path, base: Path, increment: Path) -> None:
+    manifest = folder / _MANIFEST
+    lines = [
+        f"file {base.name} seq {_read_sequence(base)} type b",
+        f"file {increment.name} seq {_read_sequence(increment)} type i",
+    ]
+    if manifest.exists():
+        text = manifest.read_text(errors="replace")
+        if all(line in text for line in lines) and text.endswith("\n"):
+            return
+    copy = _keep_copy(folder)
+    manifest.write_text("\n".join(lines) + "\n")
+    _log.warning("valkey_manifest_restored", file=str(manifest), copy=str(copy))
+
+
+def _trim_zeros(increment: Path) -> None:
+    """A complete command ends with a line break. Valkey itself drops an incomplete last one."""
+    content = increment.read_bytes()
+    size = len(content.rstrip(b"\0"))
+    if size == len(content):
+        return
+    copy = _keep_copy(increment.parent)
+    os.truncate(increment, size)
+    zeros = len(content) - size
+    _log.warning("valkey_zeros_trimmed", file=str(increment), zeros=zeros, copy=str(copy))
+
+
+def _keep_copy(folder: Path) -> Path:
+    copy = folder.with_name(COPY)
+    copy.mkdir(exist_ok=True)
+    for file in folder.iterdir():
+        target = copy / file.name
+        # A service manager may repeat a failing start every few seconds.
+        if not target.exists() or not filecmp.cmp(file, target):
+            shutil.copy2(file, target)
+    return copy
+
+
+def refuse_damage(data_dir: Path, binary: Path, log: str) -> None:
+    """Check whether a failed start was caused by damaged files. If so, keep a copy of them.
+
+    Raises:
+        ProgramError: they are damaged. The message has a command, and says what it discards.
+    """
+    folder = data_dir / FOLDER
+    if not _DAMAGE_IN_LOG.search(log) or _is_of_other_version(folder, log):
+        return
+    _keep_copy(folder)
+    increments = _list_files(folder, "incr")
+    checker = _find_checker(binary)
+    if not increments or checker is None:
+        raise ProgramError(_advise_removal(folder))
+    # Valkey's own advice names the manifest, on which the checker of Valkey 9.1.0 fails.
+    newest = increments[-1]
+    lost_bytes = _count_unreadable_bytes(checker, newest)
+    if not lost_bytes:
+        raise ProgramError(_advise_removal(folder))
+    command = shlex.join([checker, "--fix", str(newest)])
+    raise ProgramError(
+        f"a file of the embedded Valkey is damaged; run `{command}`, answer y, and start again. "
+        f"That discards the last {lost_bytes:,} of its {newest.stat().st_size:,} bytes, and with "
+        f"them any unscored guesses and waiting updates in that part. {_describe_remains(folder)}"
+    )
+
+
+def _is_of_other_version(folder: Path, log: str) -> bool:
+    """Redis reports a bad format for an intact base file of Valkey, and the other way round."""
+    for base in _list_files(folder, "base"):
+        has_signature = base.read_bytes().startswith((b"REDIS", b"VALKEY"))
+        if has_signature and f"Bad file format reading the append only file {base.name}" in log:
+            return True
+    return "Can't handle RDB format version" in log
+
+
+def _find_checker(binary: Path) -> str | None:
+    for name in ("valkey-check-aof", "redis-check-aof"):
+        if checker := shutil.which(str(binary.with_name(name))):
+            return checker
+    return None
+
+
+def _count_unreadable_bytes(checker: str, increment: Path) -> int:
+    report = subprocess.run([checker, increment], capture_output=True, check=False)  # noqa: S603 - Valkey's own program
+    difference = re.search(rb"diff=(\d+)", report.stdout)
+    return int(difference[1]) if difference else 0
+
+
+def _advise_removal(folder: Path) -> str:
+    command = shlex.join(["rm", "-r", str(folder)])
+    return (
+        f"the files of the embedded Valkey are damaged or incomplete; run `{command}`, and start "
+        "again. That discards all unscored guesses and waiting updates. "
+        f"{_describe_remains(folder)}"
+    )
+
+
+def _describe_remains(folder: Path) -> str:
+    return f"Rounds and scores are kept. A copy of the files is in {folder.with_name(COPY)}"
