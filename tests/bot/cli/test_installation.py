@@ -12,6 +12,7 @@ from pydantic import SecretStr
 from redis.asyncio import Redis
 
 from bot.errors import ProgramError, UnknownTokenError
+from bot.runtime import installation
 from bot.runtime.installation import claim_servers, read_installation
 from bot.runtime.startup import open_services
 from bot.settings import Settings, load_settings
@@ -111,7 +112,17 @@ async def test_token_that_telegram_rejects_claims_nothing(
 
 
 @on_sqlite
-async def test_running_bot_claims_an_emptied_redis_and_leaves_a_foreign_one(
+async def test_claim_never_overwrites_a_foreign_redis(services: Services, redis: Redis) -> None:
+    settings = build_settings(REAL)
+    await claim_servers(settings, services, 4242)
+    await redis.set(redis_keys.INSTALLATION, FOREIGN)
+    with pytest.raises(ProgramError, match="Redis of bot 777"):
+        await installation._claim_redis(settings, services)
+    assert await redis.get(redis_keys.INSTALLATION) == FOREIGN
+
+
+@on_sqlite
+async def test_running_bot_claims_an_emptied_redis_and_stops_on_a_foreign_one(
     run_bot: RunBot, redis: Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("bot.runtime.installation._CHECK_S", 0.01)
@@ -129,4 +140,3 @@ async def test_running_bot_claims_an_emptied_redis_and_leaves_a_foreign_one(
 
     with pytest.raises(ProgramError, match="Redis of bot 777"):
         await lose_redis_twice()
-    assert await redis.get(redis_keys.INSTALLATION) == FOREIGN

@@ -8,6 +8,7 @@ from contextlib import suppress
 
 from redis.asyncio import Redis
 
+from bot.telegram import rate_limiter
 from bot.telegram.rate_limiter import RateLimiter
 from engine.game.model import ChatLocation
 from tests.support.waiting import TIMEOUT_S
@@ -35,6 +36,7 @@ async def test_group_gets_eight_calls_at_once_and_then_one_every_five_seconds(
     waits_ms = [await limits.reserve_call(group(1), goes_first=True) for _ in range(10)]
     assert waits_ms[:8] == [0] * 8
     assert all(0 < wait_ms <= 5_000 for wait_ms in waits_ms[8:])
+    assert rate_limiter._GROUP_CALLS + 60_000 / rate_limiter._GROUP_INTERVAL_MS <= 20
 
 
 async def test_reveal_and_the_next_board_need_not_wait_when_answers_must(redis: Redis) -> None:

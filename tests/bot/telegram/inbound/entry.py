@@ -13,7 +13,7 @@ from tests.bot.conftest import build_inbox
 from tests.support.fake_telegram import Chat, FakeTelegram, User
 from tests.support.fake_telegram.conftest import connect
 from tests.support.room import Room
-from tests.support.waiting import wait_until
+from tests.support.waiting import TIMEOUT_S, wait_until
 
 
 def build_updates(chat: Chat, user: User, text: str, count: int = 1) -> list[Json]:
@@ -56,12 +56,12 @@ async def handling(inbox: Inbox) -> AsyncIterator[None]:
         await running
 
 
-async def handle_all(services: Services, inbox: Inbox) -> None:
+async def handle_all(services: Services, inbox: Inbox, timeout_ms: int = TIMEOUT_S * 1_000) -> None:
     async def is_empty() -> bool:
         return not await services.updates.count_jobs()
 
     async with handling(inbox):
-        await wait_until(is_empty, "all updates are handled", poll_ms=10)
+        await wait_until(is_empty, "all updates are handled", timeout_ms, poll_ms=10)
 
 
 def read_counter(services: Services, name: str, **labels: str) -> float:

@@ -88,6 +88,17 @@ async def test_only_an_admins_pause_overtakes_a_chat_that_does_not_move(
     assert group.telegram.calls["getChatAdministrators", 200] == 1
 
 
+async def test_admins_other_controls_overtake_a_chat_that_does_not_move(
+    services: Services, inbox: Inbox, playing: Room, group: Chat
+) -> None:
+    await playing.post("/pause")
+    await stop_backlog(services, group)
+    await inbox.take(await build_controls(group, group.owner, "/resume", "/ignore", "/settings"))
+    await handle_urgent(services, inbox, group)
+    assert not await is_paused(playing)
+    assert await services.updates.count_jobs() == 0
+
+
 async def test_admins_pause_passes_a_full_chat_whose_members_flood_it_with_pause(
     services: Services, inbox: Inbox, playing: Room, group: Chat
 ) -> None:
