@@ -107,11 +107,12 @@ async def serve_page(
     assert settings.redis_url is not None  # noqa: S101 - both callers set it
     urls = (settings.redis_url.get_secret_value(), startup.database_url(settings))
     async with startup.open_services(settings, *urls) as services:
-        demo = Demo(services, telegram, f"http://{console_address}", settings.signing_key)
+        console_url = f"http://{console_address}"
+        demo = Demo(services, telegram, console_url, settings.signing_key)
         async with serve(address, demo.app) as port:
             url = f"http://127.0.0.1:{port}/"
             print(f"The demo runs at {url} until you press Ctrl-C.", flush=True)  # noqa: T201 - a command's output
-            open_browser(url)
+            open_browser(url, console_url)
             await demo.run()
 
 

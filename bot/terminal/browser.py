@@ -33,14 +33,24 @@ async def offer_miniapp(services: Services, session: ChatSession, name: str) -> 
         await asyncio.Event().wait()
 
 
-def open_browser(address: str) -> None:
-    """Open a loopback URL if there is a display. Over SSH, explain how to reach it."""
+def open_browser(address: str, *linked_addresses: str) -> None:
+    """Open a loopback URL if there is a display. Over SSH, explain how to reach all the URLs."""
     connection = os.environ.get("SSH_CONNECTION")
     if connection is not None:
-        port = urlsplit(address).port
-        host = connection.split()[2]
-        tunnel = f"ssh -L {port}:127.0.0.1:{port} {getpass.getuser()}@{host}"
+        tunnel = _build_tunnel_command(connection, [address, *linked_addresses])
         show(f"To reach it from your machine, run there: {tunnel}")
     elif sys.platform == "darwin" or "DISPLAY" in os.environ or "WAYLAND_DISPLAY" in os.environ:
         # Opening may wait for the browser, and must not hold up the end of the game.
         threading.Thread(target=webbrowser.open, args=(address,), daemon=True).start()
+
+
+def _build_tunnel_command(connection: str, addresses: list[str]) -> str:
+    _, _, host, ssh_port = connection.split()
+    words = ["ssh"]
+    if ssh_port != "22":
+        words.append(f"-p {ssh_port}")
+    for address in addresses:
+        port = urlsplit(address).port
+        words.append(f"-L {port}:127.0.0.1:{port}")
+    words.append(f"{getpass.getuser()}@{host}")
+    return " ".join(words)

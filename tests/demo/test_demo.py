@@ -25,6 +25,7 @@ _KEEP_TOASTS: Final = """() => {
     window.setTimeout = (callback, ms) => ms < 3000 && schedule(callback, ms);
 }"""
 """On a busy machine, a toast could vanish before the next one appears."""
+_SSH: Final = {"SSH_CONNECTION": "192.0.2.1 50000 192.0.2.2 2222"}
 
 
 @asynccontextmanager
@@ -36,13 +37,15 @@ async def run_demo(home: Path) -> AsyncIterator[str]:
     demo = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "demo"),
         cwd=home,
-        env=inherited | real_settings | {"PYTHONPATH": str(ROOT), "TMPDIR": str(home)},
+        env=inherited | real_settings | {"PYTHONPATH": str(ROOT), "TMPDIR": str(home)} | _SSH,
         stdout=asyncio.subprocess.PIPE,
     )
     assert demo.stdout is not None
     try:
         url = re.search(r"http://127\.0\.0\.1:\d+/", (await demo.stdout.readline()).decode())
         assert url is not None
+        tunnel = (await demo.stdout.readline()).decode()
+        assert re.search(r"ssh -p 2222( -L (\d+):127.0.0.1:\2){2} \S+@192.0.2.2", tunnel)
         children = psutil.Process(demo.pid).children(recursive=True)
         yield url[0]
     finally:
