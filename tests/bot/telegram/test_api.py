@@ -3,6 +3,7 @@
 import socket
 
 import pytest
+from structlog.testing import capture_logs
 from telegram.error import NetworkError
 
 from bot.telegram.api import NotSentError, open_bot
@@ -34,3 +35,27 @@ async def test_error_page_of_a_gateway_is_neither_quoted_nor_taken_for_telegrams
         with pytest.raises(NetworkError, match=f"^a gateway answered {status}$") as raised:
             await bot.get_me()
     assert isinstance(raised.value, NotSentError) == is_retry_safe
+
+
+@pytest.mark.parametrize(
+    ("description", "logged"),
+    [
+        ("Bad Request: CHAT_ADMIN_REQUIRED", "400 Bad Request: CHAT_ADMIN_REQUIRED"),
+        ("""can't parse tag "Ana's" at byte 5""", "400 can't parse tag [...]"),
+        ("URL 'Ana' is invalid", "400 URL [...]"),
+        ("invalid: Аня", "400 invalid: [...]"),
+        ("", "a gateway answered 400"),
+    ],
+)
+async def test_failed_calls_are_logged_once_and_without_quoted_text(
+    telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch, description: str, logged: str
+) -> None:
+    monkeypatch.setattr("engine.retries._recent_warnings", {})
+    page = b"" if description else b"<h1>Bad Request</h1>"
+    telegram.faults.append(Fault(times=2, status=400, description=description, body=page))
+    async with open_bot(make_settings(telegram)) as bot:
+        with capture_logs() as logs:
+            for _ in range(2):
+                with pytest.raises(NetworkError):
+                    await bot.get_me()
+    assert [(log["method"], log["error"]) for log in logs] == [("getMe", logged)]

@@ -38,6 +38,16 @@ async def test_on_an_older_server_the_bot_says_how_to_allow_typed_guesses(
     telegram.assert_clean()
 
 
+async def test_older_server_causes_no_warning_if_privacy_mode_is_already_off(
+    telegram: FakeTelegram, run_bot: RunBot, caplog: pytest.LogCaptureFixture
+) -> None:
+    telegram.is_old = True
+    async with run_bot():
+        await wait_until(lambda: telegram.descriptions, "the bot has started")
+    assert "/setprivacy" not in caplog.text
+    assert not telegram.calls["setMySettings", 404]
+
+
 async def test_guest_mode_of_an_earlier_version_is_switched_off(
     telegram: FakeTelegram, run_bot: RunBot
 ) -> None:
