@@ -76,8 +76,10 @@ def _explain_foreign_redis(settings: Settings, database: Database, owner: Instal
     )
 
 
-async def claim_servers(settings: Settings, services: Services, bot_ref: int) -> None:
-    """Store the identity in each server that has none. Call this once Telegram accepts the token.
+async def claim_servers(settings: Settings, services: Services, bot_ref: int) -> str:
+    """Store the identity in each server that has none, and return the installation's ID.
+
+    Call this once Telegram accepts the token.
 
     Raises:
         ProgramError: a server belongs to another installation.
@@ -85,8 +87,9 @@ async def claim_servers(settings: Settings, services: Services, bot_ref: int) ->
     database = services.database
     await check_installation(settings, database, services.redis)
     async with database.transaction() as sql:
-        await installation_store.create(sql, bot_ref)
+        installation_id = await installation_store.create(sql, bot_ref)
     await _claim_redis(settings, services)
+    return installation_id
 
 
 async def keep_redis_claimed(settings: Settings, services: Services, stop: asyncio.Event) -> None:

@@ -26,7 +26,9 @@ async def find(sql: Connection) -> Installation | None:
     return Installation(**row)
 
 
-async def create(sql: Connection, bot_ref: int) -> None:
-    """Do nothing if the database already has an installation."""
+async def create(sql: Connection, bot_ref: int) -> str:
+    """Create the installation unless the database has one. Return its ID."""
     row = {"singleton": True, "id": secrets.token_hex(16), "bot_ref": bot_ref}
     await insert_new(sql, installation, [row])
+    found = await sql.execute(sa.select(installation.c.id))
+    return str(found.scalar_one())

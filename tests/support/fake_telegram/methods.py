@@ -135,10 +135,15 @@ class Methods:
             raise bad_request("bad webhook: the fake posts to HTTPS or, unlike Telegram, to HTTP")
         if "allowed_updates" in parameters:
             updates.allow(parameters["allowed_updates"])
+        url = parameters["url"]
+        secret = str(parameters.get("secret_token", ""))
+        max_connections = int(parameters.get("max_connections", 40))
+        if updates.webhook and updates.webhook.arguments == (url, secret, max_connections):
+            return True  # like the official server, it keeps its backoff
         webhook = Webhook(
-            parameters["url"],
-            str(parameters.get("secret_token", "")),
-            int(parameters.get("max_connections", 40)),
+            url,
+            secret,
+            max_connections,
             self._telegram.webhook_timeout_ms,
             on_post=updates.report_delivery,
             acknowledge=updates.acknowledge,

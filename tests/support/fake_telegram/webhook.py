@@ -12,7 +12,7 @@ import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Container, Sequence
 from typing import Final
-from urllib.parse import urlsplit
+from urllib.parse import urlsplit, urlunsplit
 
 from tests.support.fake_telegram.http_messages import read_http, to_json
 from tests.support.fake_telegram.text import Json
@@ -51,6 +51,7 @@ class Webhook:
         cross_network: Callable[[], Awaitable[None]],
     ) -> None:
         self.url = url
+        self.arguments = (url, secret, max_connections)
         self.last_error = ""
         self._address = urlsplit(url)
         self._tls = None
@@ -58,7 +59,8 @@ class Webhook:
             self._tls = ssl.create_default_context()
         headers = f"Host: {self._address.netloc}\r\nContent-Type: application/json\r\n"
         headers += f"X-Telegram-Bot-Api-Secret-Token: {secret}\r\n" if secret else ""
-        self._head = f"POST {self._address.path or '/'} HTTP/1.1\r\n{headers}Content-Length: "
+        target = urlunsplit(("", "", self._address.path or "/", self._address.query, ""))
+        self._head = f"POST {target} HTTP/1.1\r\n{headers}Content-Length: "
         self._timeout_s = timeout_ms / 1_000
         self._on_post = on_post
         self._acknowledge = acknowledge

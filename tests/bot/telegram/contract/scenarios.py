@@ -20,14 +20,12 @@ from bot.errors import ProgramError
 from bot.settings import Settings
 from bot.telegram.api import AiohttpRequest, configure_account, initialize_bot
 from bot.telegram.client import TelegramClient
-from bot.telegram.inbound.polling import Poller
-from bot.telegram.inbound.webhook import Webhook
 from bot.telegram.profile import BotProfile
 from bot.web.miniapp.telegram_access import TelegramAccess
 from engine import redis_keys
 from engine.service.core.context import Services
 from tests.bot.cli.test_doctor_chat import Lines
-from tests.bot.conftest import build_inbox, make_settings
+from tests.bot.conftest import build_poller, build_route, build_webhook, make_settings
 from tests.bot.telegram.guessing import live_boards, start_round, tap
 from tests.support.fake_telegram import Chat, FakeTelegram, Fault, Message
 from tests.support.waiting import wait_until
@@ -223,22 +221,27 @@ async def update_is_polled(case: Case) -> Count:
     group = case.open_group()
     await group.send(group.owner, "hello")
     case.fail_next_call()
-    case.run(Poller(bot, build_inbox(case.shared.services, bot), None).run)
+    case.run(build_poller(case.shared.services, bot).run)
     return lambda: not case.telegram.updates
+
+
+async def update_is_polled_after_a_webhook(case: Case) -> Count:
+    bot = case.connect()
+    settings = make_settings(case.telegram, public_url="http://127.0.0.1:1")
+    await bot.set_webhook(build_route(settings, case.shared.services, bot).urls.wanted)
+    return await update_is_polled(case)
 
 
 async def webhook_is_set(case: Case) -> Count:
     bot = await case.start_bot()
     settings = make_settings(case.telegram, public_url="http://127.0.0.1:1")
     case.fail_next_call()
-    case.run(
-        Webhook(settings, case.shared.services, bot, build_inbox(case.shared.services, bot)).run
-    )
+    case.run(build_webhook(settings, case.shared.services, bot).run)
     return lambda: case.telegram.updates.webhook is not None
 
 
 async def removed_webhook_is_set_again(case: Case) -> Count:
     has_webhook = await webhook_is_set(case)
-    await case.wait_for_failure()
+    await wait_until(has_webhook, "the webhook is set", poll_ms=20)
     await case.telegram.updates.set_webhook(None)
     return has_webhook

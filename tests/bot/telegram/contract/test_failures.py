@@ -66,7 +66,7 @@ _ON_THEIR_OWN: Final[list[Row]] = [
     ("getMe",                  scenarios.bot_starts,                        (1, 1, 1, 1, 1, 1, 1)),
     ("setMySettings",          scenarios.privacy_mode_is_switched_off,      (0, 0, 1, 1, 1, 1, 1)),
     ("sendChatAction",         scenarios.alerts_are_set_up,                 (0, 1, 1, 1, 1, 1, 1)),
-    ("deleteWebhook",          scenarios.update_is_polled,                  (1, 1, 1, 1, 1, 1, 1)),
+    ("deleteWebhook",          scenarios.update_is_polled_after_a_webhook,  (1, 1, 1, 1, 1, 1, 1)),
     ("getUpdates",             scenarios.update_is_polled,                  (1, 1, 1, 1, 1, 1, 1)),
     ("setWebhook",             scenarios.webhook_is_set,                    (1, 1, 1, 1, 1, 1, 1)),
     ("getWebhookInfo",         scenarios.removed_webhook_is_set_again,      (1, 1, 1, 1, 1, 1, 1)),

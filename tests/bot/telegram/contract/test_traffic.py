@@ -201,11 +201,11 @@ async def test_calls_results_and_updates_match_aiograms_models(
 
     telegram.on_call = record_call
     telegram.updates.on_delivery = record_update
-    await play(telegram, run_bot)
-    await redis.delete(redis_keys.REPORTED_ALERTS)
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"
     await play(telegram, run_bot, listen=address, public_url=f"http://{address}")
+    await redis.delete(redis_keys.REPORTED_ALERTS)
+    await play(telegram, run_bot)
 
     output, _ = await validator.communicate("\n".join(records).encode())
     results = [json.loads(line) for line in output.splitlines()]

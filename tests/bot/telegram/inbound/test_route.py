@@ -1,0 +1,236 @@
+"""One installation receives a bot's updates, however many are started with its token."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+from pathlib import Path
+from subprocess import Popen
+from typing import Any
+
+import pytest
+from pydantic import SecretStr
+from redis.asyncio import Redis
+from telegram import Bot
+
+from bot.cli.serve import serve_telegram
+from bot.errors import ProgramError
+from bot.telegram.inbound import polling
+from bot.telegram.inbound.webhook import Webhook
+from engine.service.core.context import Services
+from tests.bot.cli.program import run
+from tests.bot.conftest import RunBot, build_poller, build_webhook, make_settings
+from tests.support.fake_telegram import Chat, FakeTelegram
+from tests.support.servers.cluster import find_free_ports
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+
+
+@pytest.fixture(autouse=True)
+def frequent_checks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("bot.telegram.inbound.webhook._CHECK_S", 0.05)
+    monkeypatch.setattr(polling, "_WEBHOOK_CHECK_S", 0.05)
+
+
+@pytest.fixture
+async def other_program(telegram: FakeTelegram) -> AsyncIterator[Bot]:
+    async with Bot(telegram.token, base_url=f"{telegram.url}/bot") as bot:
+        yield bot
+
+
+def choose_settings(route: str) -> dict[str, Any]:
+    if route == "polling":
+        return {}
+    (port,) = find_free_ports(1)
+    return {"listen": f"127.0.0.1:{port}", "public_url": f"http://127.0.0.1:{port}"}
+
+
+def build_environment(telegram: FakeTelegram) -> dict[str, str]:
+    return {"TELEGRAM_TOKEN": telegram.token, "CODEMOJEX_TELEGRAM_API": telegram.url}
+
+
+def read_webhook(telegram: FakeTelegram) -> str:
+    return telegram.updates.webhook.url if telegram.updates.webhook else ""
+
+
+async def wait_for_route(telegram: FakeTelegram, settings: dict[str, Any]) -> None:
+    def is_in_use() -> bool:
+        public_url, _, _ = read_webhook(telegram).partition("/telegram")
+        return bool(public_url == settings.get("public_url", ""))
+
+    await wait_until(is_in_use, "Telegram has the route")
+
+
+async def assert_answers(group: Chat) -> None:
+    """Ask in a new chat, to which no rate limit applies yet."""
+    chat = group.telegram.supergroup("New", group.owner)
+    await chat.send(chat.owner, "/rules")
+    await chat.wait_for("The rules")
+
+
+@pytest.mark.parametrize("newcomer_route", ["polling", "webhook"])
+@pytest.mark.parametrize("route", ["polling", "webhook"])
+async def test_second_installation_exits_before_it_changes_anything(
+    program_server: Popen[str],
+    run_bot: RunBot,
+    group: Chat,
+    tmp_path: Path,
+    *,
+    route: str,
+    newcomer_route: str,
+) -> None:
+    telegram = group.telegram
+    environment = build_environment(telegram) | {"CODEMOJEX_READ_GROUPS": "false"}
+    for name, value in choose_settings(newcomer_route).items():
+        environment[f"CODEMOJEX_{name.upper()}"] = value
+    async with run_bot(**choose_settings(route)):
+        await assert_answers(group)
+        await wait_until(lambda: len(telegram.descriptions) == 2, "the profile is published")
+        calls_before = telegram.calls.copy()
+        newcomer = await run(program_server, tmp_path, environment, "up")
+        methods = {method for method, _ in telegram.calls - calls_before}
+        assert newcomer.code == 3
+        assert methods <= {"getMe", "getWebhookInfo", "getUpdates"}
+        await assert_answers(group)
+
+
+async def test_second_poller_that_the_first_check_misses_exits_later(
+    run_bot: RunBot,
+    services: Services,
+    other_program: Bot,
+    group: Chat,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async with run_bot():
+        await assert_answers(group)
+        newcomer = build_poller(services, other_program)
+        monkeypatch.setattr(polling, "_NEWCOMER_MS", 0)  # the running bot is no newcomer
+        monkeypatch.setattr(newcomer, "_is_newcomer", lambda: True)
+        with pytest.raises(ProgramError, match="another process runs this bot already"):
+            await newcomer.run(asyncio.Event())
+        await assert_answers(group)
+
+
+async def test_printed_advice_takes_over_a_foreign_webhook(
+    program_server: Popen[str], run_bot: RunBot, other_program: Bot, group: Chat, tmp_path: Path
+) -> None:
+    telegram = group.telegram
+    await other_program.set_webhook(f"http://127.0.0.1:1/{telegram.token}")
+    await group.send(group.owner, "/rules")
+    with pytest.raises(ProgramError, match=r"another installation, at 127\.0\.0\.1;") as refusal:
+        async with run_bot():
+            await wait_until(lambda: telegram.calls["getWebhookInfo", 200], "the bot has asked")
+    (command,) = re.findall(r"`codemojex (.+?)`", str(refusal.value))
+    done = await run(program_server, tmp_path, build_environment(telegram), *command.split())
+    assert done.code == 0
+    async with run_bot():
+        await group.wait_for("The rules")
+
+
+async def test_worker_leaves_the_settings_of_a_foreign_bot_alone(
+    telegram: FakeTelegram,
+    other_program: Bot,
+    redis_url: str,
+    migrated_database_url: str,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    await other_program.set_webhook("http://127.0.0.1:1/")
+    database_url = SecretStr(migrated_database_url)
+    settings = make_settings(telegram, database_url=database_url, read_groups=False)
+    stop = asyncio.Event()
+    serving = asyncio.create_task(
+        serve_telegram(settings, redis_url, stop, is_bot=False, is_worker=True)
+    )
+    await wait_until(lambda: "is ready" in capsys.readouterr().out, "the worker has started")
+    stop.set()
+    await serving
+    assert telegram.reads_all
+
+
+async def test_own_webhook_is_recognized_at_any_address_after_redis_lost_its_data(
+    run_bot: RunBot, redis: Redis, group: Chat
+) -> None:
+    for route in ("webhook", "webhook", "polling"):
+        await redis.flushall()
+        async with run_bot(**choose_settings(route)):
+            await assert_answers(group)
+
+
+@pytest.mark.parametrize(
+    ("old_route", "new_route"),
+    [("polling", "webhook"), ("webhook", "polling"), ("webhook", "webhook")],
+)
+async def test_rolling_deploy_ends_with_the_new_route(
+    run_bot: RunBot, redis_url: str, group: Chat, old_route: str, new_route: str
+) -> None:
+    telegram = group.telegram
+    shared = SecretStr(redis_url)
+    new_settings = choose_settings(new_route)
+    async with AsyncExitStack() as new_bot:
+        async with run_bot(redis_url=shared, **choose_settings(old_route)):
+            await assert_answers(group)
+            await new_bot.enter_async_context(run_bot(redis_url=shared, **new_settings))
+            await wait_for_route(telegram, new_settings)
+            checks = telegram.calls["getWebhookInfo", 200] + 15
+            await wait_until(lambda: telegram.calls["getWebhookInfo", 200] > checks, "both checked")
+            await wait_for_route(telegram, new_settings)
+        await assert_answers(group)
+
+
+@pytest.mark.parametrize("route", ["polling", "webhook"])
+async def test_running_bot_exits_if_a_foreign_webhook_appears(
+    services: Services, telegram: FakeTelegram, other_program: Bot, route: str
+) -> None:
+    settings = make_settings(telegram, **choose_settings(route))
+    run_receiver = build_poller(services, other_program).run
+    if settings.public_url:
+        run_receiver = build_webhook(settings, services, other_program).run
+    running = asyncio.create_task(run_receiver(asyncio.Event()))
+    calls = telegram.calls
+    await wait_until(lambda: calls["getUpdates", 200] or calls["setWebhook", 200], "it runs")
+    await other_program.set_webhook("http://127.0.0.1:1/")
+    await wait_until(running.done, "the bot has given up")
+    assert "another installation" in str(running.exception())
+    assert read_webhook(telegram) == "http://127.0.0.1:1/"
+
+
+async def test_bot_exits_if_another_program_keeps_deleting_its_webhook(
+    telegram: FakeTelegram, lost_webhook: Webhook
+) -> None:
+    running = asyncio.create_task(lost_webhook.run(asyncio.Event()))
+
+    async def delete_webhook() -> bool:
+        await telegram.updates.set_webhook(None)
+        return running.done()
+
+    await wait_until(delete_webhook, "the bot has given up")
+    assert "keeps changing the webhook" in str(running.exception())
+
+
+async def test_restart_resets_telegrams_backoff(run_bot: RunBot, group: Chat) -> None:
+    telegram = group.telegram
+    telegram.webhook_backoffs_s = [600]
+    settings = choose_settings("webhook")
+    async with run_bot(**settings):
+        webhook = await wait_until(lambda: telegram.updates.webhook, "the webhook is set")
+    assert webhook is not None
+    await group.send(group.owner, "/rules")
+    await wait_until(lambda: webhook.last_error, "a post has failed")
+    async with run_bot(**settings):
+        await group.wait_for("The rules")
+
+
+async def test_second_bot_does_not_interrupt_a_healthy_webhook(
+    run_bot: RunBot, group: Chat
+) -> None:
+    telegram = group.telegram
+    settings = choose_settings("webhook")
+    async with run_bot(**settings):
+        await assert_answers(group)
+        webhook = telegram.updates.webhook
+        async with run_bot(public_url=settings["public_url"]):
+            await wait_until(lambda: telegram.calls["setWebhook", 200] == 2, "both run")
+    assert telegram.updates.webhook is webhook
