@@ -13,8 +13,8 @@ from tests.support.fake_telegram import Chat, FakeTelegram, User
 
 
 def connect(url: str, token: str) -> Bot:
-    """Return a client that never times out. It loads no certificates, which saves 0.2 s."""
-    build = partial(HTTPXRequest, read_timeout=None, httpx_kwargs={"verify": False})
+    """Return a client that outwaits any test. It loads no certificates, which saves 0.2 s."""
+    build = partial(HTTPXRequest, read_timeout=600, httpx_kwargs={"verify": False})
     request = build()
     poll = build()
     return Bot(token, base_url=f"{url}/bot", request=request, get_updates_request=poll)
