@@ -19,7 +19,7 @@ from bot.errors import ProgramError
 
 FOLDER: Final = "appendonlydir"
 COPY: Final = "appendonlydir.damaged"
-"""Contains personal data, so the next purge deletes it."""
+"""Copies of damaged files. They hold personal data, so the next purge deletes the folder."""
 
 _MANIFEST: Final = "appendonly.aof.manifest"
 _UNFINISHED_FILES: Final = ("temp-rewriteaof-*.aof", "temp-[0-9]*.rdb")
@@ -78,7 +78,7 @@ def _restore_manifest(folder: Path, base: Path, increment: Path) -> None:
 
 
 def _trim_zeros(increment: Path) -> None:
-    """A complete command ends with a line break. Valkey itself drops an incomplete last one."""
+    """Remove trailing zeros. This is safe, because a complete command ends with a line break."""
     content = increment.read_bytes()
     size = len(content.rstrip(b"\0"))
     if size == len(content):

@@ -28,7 +28,7 @@ _PROBE_S: Final = 1
 """Long enough for an interrupted poller to poll again."""
 _MAX_PROBES: Final = 3
 _MAX_CHANGES: Final = 2
-"""Per window. The change at startup counts too, so the newer of two rivals gives up first."""
+"""Route changes per window. The one at startup counts, so the newer of two bots exits first."""
 _CHANGE_WINDOW_S: Final = 120
 
 
@@ -75,7 +75,7 @@ class Route:
         self._changed_at: list[float] = []
 
     async def refuse_other_receiver(self, polling_lock: Lock | None, stop: asyncio.Event) -> None:
-        """Check that no other installation receives the updates. This acknowledges none.
+        """Check that no other installation receives the updates. No update is acknowledged.
 
         Raises:
             ProgramError: another installation has a webhook, or polls.
@@ -84,7 +84,7 @@ class Route:
         await retry_telegram("telegram_unavailable", stop)(attempt_call, check, stop)
 
     async def has_foreign_webhook(self) -> bool:
-        """Return False if Telegram doesn't answer."""
+        """Whether another installation has set the webhook. False if Telegram doesn't answer."""
         try:
             info = await self._bot.get_webhook_info()
         except TelegramError:
@@ -101,7 +101,8 @@ class Route:
             return
         # The lock keeps our own bots from answering the probe. A full Redis refuses the lock.
         with suppress(*REDIS_ERRORS):
-            if await polling_lock.acquire(blocking=False):
+            # Another starting bot may hold it, for a probe whose result we don't learn.
+            if await polling_lock.acquire(blocking_timeout=_MAX_PROBES * _PROBE_S):
                 try:
                     await self._probe_for_poller()
                 finally:
