@@ -18,9 +18,9 @@ from benchmarks.figure import Figure
 from benchmarks.processes import choose_webhook_settings, find_pids, open_installation, read_cpu_s
 from engine.store import rooms as room_store, rounds as round_store
 from engine.store.database import Database
-from tests.support.fake_telegram import Chat, FakeTelegram
-from tests.support.installation import Installation
-from tests.support.waiting import wait_until
+from testbed.fake_telegram import Chat, FakeTelegram
+from testbed.installation import Installation
+from testbed.waiting import wait_until
 
 _CHATS: Final = 16
 _SETTINGS: Final = {"CODEMOJEX_CALLS_PER_SECOND": "0"}

@@ -27,10 +27,10 @@ from engine.game import clues
 from engine.game.clues import Clues, Codes
 from engine.game.rules import SIZES
 from engine.store.database import Database
+from testbed.fake_telegram import Chat, FakeTelegram, Message, User
+from testbed.installation import Installation
+from testbed.waiting import wait_until
 from tests.bot.telegram.guessing import live_boards
-from tests.support.fake_telegram import Chat, FakeTelegram, Message, User
-from tests.support.installation import Installation
-from tests.support.waiting import wait_until
 
 _SIZE: Final = SIZES["normal"]
 _PLAYERS: Final = 4

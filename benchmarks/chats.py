@@ -20,10 +20,10 @@ from engine.game.model import Round
 from engine.store import rooms as room_store
 from engine.store.database import Database
 from engine.store.rounds import newest_round
-from tests.support.fake_telegram import Chat, FakeTelegram, Message, User
-from tests.support.fake_telegram.chats import SentText
-from tests.support.installation import Installation
-from tests.support.waiting import wait_until
+from testbed.fake_telegram import Chat, FakeTelegram, Message, User
+from testbed.fake_telegram.chats import SentText
+from testbed.installation import Installation
+from testbed.waiting import wait_until
 
 _GROUPS: Final = (20, 150, 1_000)
 _INTERVAL_S: Final = 10

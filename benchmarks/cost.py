@@ -33,9 +33,9 @@ from engine.ids import MESSAGE
 from engine.lanes import Lanes
 from engine.store.database import Database
 from engine.store.tables import guesses, outbox
-from tests.support.fake_telegram import Chat, FakeTelegram
-from tests.support.installation import Installation
-from tests.support.waiting import wait_until
+from testbed.fake_telegram import Chat, FakeTelegram
+from testbed.installation import Installation
+from testbed.waiting import wait_until
 
 _CHATS: Final = 16
 _PLAYERS_PER_CHAT: Final = 3

@@ -19,11 +19,11 @@ from engine.game.themes import THEMES, Theme
 from engine.ids import ROUND, RoundId
 from engine.store.database import Database
 from engine.store.tables import chats, rooms, rounds
+from testbed.fake_telegram import Chat, FakeTelegram, User
+from testbed.fake_telegram.http_messages import read_http
+from testbed.fake_telegram.webhook import Connection
+from testbed.waiting import wait_until
 from tests.bot.telegram.guessing import live_boards
-from tests.support.fake_telegram import Chat, FakeTelegram, User
-from tests.support.fake_telegram.http_messages import read_http
-from tests.support.fake_telegram.webhook import Connection
-from tests.support.waiting import wait_until
 
 PRESSES_PER_GUESS: Final = 6
 """Five emoji and *Guess*, in a ``normal`` round."""

@@ -27,8 +27,8 @@ from engine.service.daily.digests import write_digest
 from engine.store.daily import add_code
 from engine.store.database import Database
 from engine.store.digests import find_due_chats
-from tests.support.fake_telegram import Chat, FakeTelegram
-from tests.support.installation import Installation
+from testbed.fake_telegram import Chat, FakeTelegram
+from testbed.installation import Installation
 
 _CHATS: Final = 50_000
 _PLAYING: Final = 60

@@ -28,9 +28,9 @@ from bot.settings import load_settings
 from bot.web.server import raise_file_limit
 from engine.service.core.context import Services
 from engine.store.tables import guesses, outbox
-from tests.support.fake_telegram import FakeTelegram
-from tests.support.installation import Installation
-from tests.support.waiting import wait_until
+from testbed.fake_telegram import FakeTelegram
+from testbed.installation import Installation
+from testbed.waiting import wait_until
 
 _PLAYERS_PER_GROUP: Final = 4
 _GUESSES_PER_STEP: Final = 5

@@ -34,7 +34,7 @@ from engine.service.play.views import read_profile
 from engine.store import guesses, rounds as round_store
 from engine.store.statements import insert_new
 from engine.store.tables import outbox, players
-from tests.support.installation import Installation
+from testbed.installation import Installation
 from tests.support.room import ANA, Room, score_all, unsent
 
 _FEW_GUESSES: Final = 100

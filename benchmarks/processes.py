@@ -12,7 +12,7 @@ from typing import Final
 
 import psutil
 
-from tests.support.installation import Installation
+from testbed.installation import Installation
 
 PROCESSES: Final = {"SQLite": ("up",), "PostgreSQL": ("bot", "worker")}
 """The processes that usually run with each database."""

@@ -19,11 +19,11 @@ from benchmarks.processes import open_installation
 from bot.settings import Settings, load_settings
 from engine.store.database import DATABASE_ERRORS, Database
 from engine.store.tables import rounds
+from testbed.fake_telegram import Chat, FakeTelegram
+from testbed.installation import Installation
+from testbed.servers.proxy import Proxy
+from testbed.waiting import wait_until
 from tests.bot.telegram.guessing import open_database, read_round, start_round
-from tests.support.fake_telegram import Chat, FakeTelegram
-from tests.support.installation import Installation
-from tests.support.servers.proxy import Proxy
-from tests.support.waiting import wait_until
 
 _FLOOD: Final = 11_000
 """More commands than a chat's queue holds."""

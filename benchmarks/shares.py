@@ -16,11 +16,11 @@ from bot.runtime.startup import open_services
 from bot.settings import Settings, load_settings
 from engine.service.core.context import Services
 from engine.service.operators import actions
+from testbed.fake_telegram import Chat, FakeTelegram, User
+from testbed.installation import Installation
+from testbed.waiting import wait_until
 from tests.bot.telegram.guessing import live_boards, read_round, start_round
-from tests.support.fake_telegram import Chat, FakeTelegram, User
-from tests.support.installation import Installation
 from tests.support.room import OLGA
-from tests.support.waiting import wait_until
 
 _WEIGHTS: Final = (8, 3, 1)
 _PLAYERS: Final = 500

@@ -12,9 +12,9 @@ from benchmarks.crowd import PRESSES_PER_GUESS, Player, act_in_turn, open_rounds
 from benchmarks.figure import Figure, compare
 from benchmarks.processes import choose_webhook_settings, open_installation
 from engine.store.database import Database
-from tests.support.fake_telegram import FakeTelegram
-from tests.support.installation import Installation
-from tests.support.servers.cluster import Cluster
+from testbed.fake_telegram import FakeTelegram
+from testbed.installation import Installation
+from testbed.servers.cluster import Cluster
 
 _PARTITION_COUNTS: Final = (1, 3, 8)
 _ROOMS: Final = 200

@@ -25,10 +25,10 @@ from engine.game.themes import THEMES
 from engine.ids import ROUND, IdMinter, RoomId, RoundId
 from engine.store import plans, rounds
 from engine.store.database import Database
+from testbed.fake_telegram import FakeTelegram
+from testbed.installation import Installation
+from testbed.waiting import wait_until
 from tests.engine.service.plans import add_rooms_on_plan
-from tests.support.fake_telegram import FakeTelegram
-from tests.support.installation import Installation
-from tests.support.waiting import wait_until
 
 _FEW_ROOMS: Final = 100
 _MIN_ENDS: Final = 3

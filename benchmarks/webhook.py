@@ -21,8 +21,8 @@ from benchmarks.processes import choose_webhook_settings, open_installation, rea
 from engine.store import rooms as room_store, rounds as round_store
 from engine.store.database import Database
 from engine.store.tables import guesses
-from tests.support.fake_telegram import Chat, FakeTelegram
-from tests.support.installation import Installation
+from testbed.fake_telegram import Chat, FakeTelegram
+from testbed.installation import Installation
 
 _CHATS: Final = 400
 """Telegram posts a chat's messages one at a time, so concurrency needs many chats."""

@@ -24,7 +24,7 @@ from bot.settings import Settings, load_settings
 from bot.terminal.browser import open_browser
 from bot.web.server import listen, serve
 from demo.page import Demo
-from tests.support.fake_telegram import FakeTelegram
+from testbed.fake_telegram import FakeTelegram
 
 _PORT: Final = 8000
 _INHERITED: Final = re.compile(

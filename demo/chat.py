@@ -9,8 +9,8 @@ from typing import Final
 import regex
 
 from engine.game.emoji import split_emoji, strip_invisible
-from tests.support.fake_telegram import Chat, Message, User
-from tests.support.fake_telegram.text import Json
+from testbed.fake_telegram import Chat, Message, User
+from testbed.fake_telegram.text import Json
 
 STATIC: Final = Path(__file__).with_name("static")
 _TIME: Final = re.compile(r"<tg-time[^>]*>(.*?)</tg-time>")

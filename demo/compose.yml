@@ -25,7 +25,7 @@ services:
     <<: *program
     entrypoint: [python, -m, demo, --compose]
     working_dir: /src
-    volumes: ["./:/src/demo:ro", "../tests:/src/tests:ro"]
+    volumes: ["./:/src/demo:ro", "../testbed:/src/testbed:ro"]
     ports: ["127.0.0.1:8000:8000"]
 
   bot:

@@ -10,7 +10,7 @@ from demo.friends import make_probe, read_game
 from engine.game.operations import Operator
 from engine.service.core.context import Services
 from engine.service.operators.actions import set_global_pause
-from tests.support.fake_telegram import FakeTelegram
+from testbed.fake_telegram import FakeTelegram
 
 DURATION_S: Final = 120
 PAUSE_S: Final = 5

@@ -14,7 +14,7 @@ from engine.game.clues import Codes, mark_last
 from engine.game.model import ChatLocation, Room, Round
 from engine.service.core.context import Services
 from engine.service.core.directory import read_open_round, read_room_at
-from tests.support.fake_telegram import Chat, User
+from testbed.fake_telegram import Chat, User
 
 TOAST_TIMEOUT_S: Final = 15
 """Telegram's apps wait this long for the answer to a press."""

@@ -20,7 +20,7 @@ from demo.flood import TICK_S, Flood
 from demo.friends import TOAST_TIMEOUT_S, Friends
 from engine.service.core.context import Services
 from engine.service.core.tasks import repeat, spawn
-from tests.support.fake_telegram import Chat, FakeTelegram
+from testbed.fake_telegram import Chat, FakeTelegram
 
 _SHOWN_MESSAGES: Final = 60
 _TURN_S: Final = 7

@@ -6,10 +6,10 @@ from collections import defaultdict
 import pytest
 from redis.asyncio import Redis
 
+from testbed.fake_telegram import FakeTelegram
+from testbed.waiting import wait_until
 from tests.bot.conftest import RunBot
 from tests.engine.service.conftest import statements
-from tests.support.fake_telegram import FakeTelegram
-from tests.support.waiting import wait_until
 
 __all__ = ["statements"]
 

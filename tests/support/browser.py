@@ -18,9 +18,9 @@ from playwright.async_api import Browser, BrowserContext, Page, async_playwright
 from bot.runtime.logs import configure_logs
 from bot.runtime.startup import redis_server, run_until_signal
 from bot.settings import Settings, load_settings
-from tests.support.servers.hosting import run_nginx
-from tests.support.servers.tools import provide_chromium, require
-from tests.support.waiting import TIMEOUT_S
+from testbed.servers.hosting import run_nginx
+from testbed.servers.tools import provide_chromium, require
+from testbed.waiting import TIMEOUT_S
 
 SCREENS: Final = Path(__file__).parents[2] / "docs" / "screens"
 PHONE: Final[dict[str, Any]] = {"viewport": {"width": 390, "height": 844}, "has_touch": True}

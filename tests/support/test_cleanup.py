@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.support.waiting import is_running, wait_until
+from testbed.waiting import is_running, wait_until
 
 FAILING_TEST = """
 import asyncio, contextlib, pathlib, subprocess, time, pytest

@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from tests.support.fake_telegram import FakeTelegram
+from testbed.fake_telegram import FakeTelegram
 
 ROOT: Final = Path(__file__).parents[3]
 STUBS: Final = r"""

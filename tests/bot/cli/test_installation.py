@@ -18,11 +18,11 @@ from bot.runtime.startup import open_services
 from bot.settings import Settings, load_settings
 from engine import redis_keys
 from engine.service.core.context import Services
+from testbed.fake_telegram import FakeTelegram
+from testbed.waiting import wait_until
 from tests.bot.cli.program import run
 from tests.bot.conftest import RunBot
-from tests.support.fake_telegram import FakeTelegram
 from tests.support.room import has_stopped
-from tests.support.waiting import wait_until
 
 REAL: Final = "4242:real"
 OTHER: Final = "777:other"

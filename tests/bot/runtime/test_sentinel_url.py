@@ -8,7 +8,7 @@ from bot.errors import ProgramError
 from bot.runtime.startup import open_redis
 from bot.settings import load_settings
 from engine.lanes.clients import parse_sentinel_url
-from tests.support.servers.sentinel import SENTINEL_PASSWORD, run_sentinels
+from testbed.servers.sentinel import SENTINEL_PASSWORD, run_sentinels
 
 
 def test_tls_applies_to_all_servers_and_the_database_to_the_primary() -> None:

@@ -22,7 +22,7 @@ from bot.errors import ProgramError
 from bot.runtime import valkey, valkey_guard
 from bot.runtime.startup import watch_server
 from bot.runtime.valkey import EmbeddedValkey, find_running_valkey, provide_server
-from tests.support.waiting import TIMEOUT_S, is_running, wait_until
+from testbed.waiting import TIMEOUT_S, is_running, wait_until
 
 OWNER = """
 import sys

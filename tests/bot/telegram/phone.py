@@ -11,7 +11,7 @@ from playwright.async_api import Page
 
 from demo.chat import STATIC, draw
 from engine.game.themes import THEMES
-from tests.support.fake_telegram import Message, Press, User
+from testbed.fake_telegram import Message, Press, User
 
 
 class Screen(NamedTuple):

@@ -16,6 +16,8 @@ from bot.settings import Settings
 from bot.texts.render import Renderer
 from demo.chat import list_visible
 from engine.game.model import Round
+from testbed.fake_telegram import Chat, FakeTelegram, Message, Press, User
+from testbed.waiting import wait_until
 from tests.bot.telegram.guessing import (
     choose,
     open_menu,
@@ -25,9 +27,7 @@ from tests.bot.telegram.guessing import (
 )
 from tests.bot.telegram.phone import BIG, SMALL, Screen, show_chat
 from tests.support.browser import SCREENS, fill_screens, open_browser
-from tests.support.fake_telegram import Chat, FakeTelegram, Message, Press, User
 from tests.support.room import make_daily_guesses
-from tests.support.waiting import wait_until
 
 _PLAYERS: Final = {"en": ("Ana", "Ben", "Mira", "Theo"), "ar": ("لينا", "عمر", "Sam", "نور")}
 

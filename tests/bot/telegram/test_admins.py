@@ -6,7 +6,7 @@ from telegram import Bot
 from bot.telegram import admins
 from bot.telegram.admins import ChatAdmins
 from engine.service.core.context import Services
-from tests.support.fake_telegram import Chat, FakeTelegram, Fault, User
+from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
 
 
 @pytest.mark.parametrize(("status", "wait_s"), [(429, 30), (500, 0)])

@@ -9,6 +9,8 @@ from redis.asyncio import Redis
 
 from bot.settings import Settings
 from bot.telegram.outbound import posts
+from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, Fault, Message, User
+from testbed.waiting import wait_until
 from tests.bot.conftest import RunBot
 from tests.bot.telegram.guessing import (
     hold_messages,
@@ -18,8 +20,6 @@ from tests.bot.telegram.guessing import (
     tap,
     wait_for_scored,
 )
-from tests.support.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, Fault, Message, User
-from tests.support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True),

@@ -11,9 +11,9 @@ from sqlalchemy import update
 
 from bot.settings import Settings
 from engine.store.tables import rounds
+from testbed.fake_telegram import Chat, FakeTelegram, Message, User
+from testbed.waiting import TIMEOUT_S, wait_until
 from tests.bot.telegram.guessing import live_boards, open_database, read_round, tap
-from tests.support.fake_telegram import Chat, FakeTelegram, Message, User
-from tests.support.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 

@@ -6,11 +6,11 @@ from pydantic import SecretStr
 from sqlalchemy import make_url
 
 from engine.store.postgres import SERVER_SETTINGS
+from testbed.fake_telegram import Chat, User
+from testbed.servers.postgres import PostgresServer
+from testbed.servers.proxy import Proxy
 from tests.bot.conftest import RunBot
 from tests.bot.telegram.guessing import start_round
-from tests.support.fake_telegram import Chat, User
-from tests.support.servers.postgres import PostgresServer
-from tests.support.servers.proxy import Proxy
 
 
 @pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)

@@ -4,10 +4,10 @@ import pytest
 from redis.asyncio import Redis
 
 from engine.service.core.context import Services
+from testbed.fake_telegram import Chat
+from testbed.waiting import wait_until
 from tests.bot.conftest import RunBot
-from tests.support.fake_telegram import Chat
 from tests.support.room import Room
-from tests.support.waiting import wait_until
 
 
 @pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)

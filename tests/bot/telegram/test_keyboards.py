@@ -6,8 +6,8 @@ from bot.texts.render import Renderer
 from engine.game.rules import ALL_SIZES
 from engine.game.themes import THEMES
 from engine.ids import RoomId, RoundId
+from testbed.fake_telegram import Chat, FakeTelegram, User
 from tests.bot.telegram.guessing import read_round, start_round
-from tests.support.fake_telegram import Chat, FakeTelegram, User
 
 
 @pytest.mark.parametrize(

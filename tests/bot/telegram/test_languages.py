@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from bot.settings import Settings
+from testbed.fake_telegram import Chat, FakeTelegram, User
 from tests.bot.conftest import RunBot
 from tests.bot.telegram.guessing import choose, live_boards, open_menu, read_round, start_round, tap
-from tests.support.fake_telegram import Chat, FakeTelegram, User
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 

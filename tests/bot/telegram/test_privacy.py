@@ -13,6 +13,8 @@ from engine.service.workers import maintenance
 from engine.store import players
 from engine.store.database import Database
 from engine.store.tables import metadata
+from testbed.fake_telegram import FakeTelegram
+from testbed.waiting import TIMEOUT_S, wait_until
 from tests.bot.conftest import RunBot
 from tests.bot.telegram.guessing import (
     choose,
@@ -23,8 +25,6 @@ from tests.bot.telegram.guessing import (
     start_round,
     tap,
 )
-from tests.support.fake_telegram import FakeTelegram
-from tests.support.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
 

@@ -9,7 +9,7 @@ from telegram import Bot
 
 from bot.telegram.profile import OUR_DESCRIPTIONS, BotProfile, hash_description
 from bot.texts.translations import TRANSLATIONS
-from tests.support.fake_telegram import FakeTelegram
+from testbed.fake_telegram import FakeTelegram
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from redis.asyncio import Redis
 from bot.telegram import rate_limiter
 from bot.telegram.rate_limiter import RateLimiter
 from engine.game.model import ChatLocation
-from tests.support.waiting import TIMEOUT_S
+from testbed.waiting import TIMEOUT_S
 
 
 def group(number: int) -> ChatLocation:

@@ -22,13 +22,13 @@ from bot.telegram.callback_data import AddEmoji, RunCommand, SubmitGuess
 from bot.telegram.links import miniapp_link
 from bot.texts.render import Renderer
 from engine.store.tables import outbox
+from testbed.fake_telegram import Chat, FakeTelegram, Message, User
+from testbed.fake_telegram.chats import Member, Status
+from testbed.waiting import TIMEOUT_S, wait_until
 from tests.bot.conftest import RunBot
 from tests.bot.telegram.guessing import are_updates_handled, open_database, open_menu, read_round
 from tests.bot.telegram.test_mini_app import launch_data
-from tests.support.fake_telegram import Chat, FakeTelegram, Message, User
-from tests.support.fake_telegram.chats import Member, Status
 from tests.support.http import open_http
-from tests.support.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 

@@ -10,10 +10,10 @@ from bot.telegram.outbound.notices import NoticeRemover, schedule_deletion
 from engine import redis_keys
 from engine.game.model import ChatLocation
 from engine.service.core.context import Services
+from testbed.fake_telegram import Chat, FakeTelegram, Fault
+from testbed.waiting import wait_until
 from tests.bot.conftest import RunBot, make_settings
-from tests.support.fake_telegram import Chat, FakeTelegram, Fault
 from tests.support.room import has_stopped
-from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 

@@ -6,10 +6,10 @@ import re
 
 import pytest
 
+from testbed.fake_telegram import Chat, FakeTelegram, User
+from testbed.waiting import wait_until
 from tests.bot.conftest import RunBot
 from tests.bot.telegram.guessing import start_round
-from tests.support.fake_telegram import Chat, FakeTelegram, User
-from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 

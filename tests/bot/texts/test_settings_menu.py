@@ -21,8 +21,8 @@ from engine.service.admin.pause import PauseView
 from engine.service.admin.settings import SettingsView
 from engine.store.bans import IgnoredPlayer, hash_account
 from engine.store.rounds import RoundPlayer
+from testbed.fake_telegram.text import parse_html
 from tests.bot.texts.test_translations import MAX_LINE
-from tests.support.fake_telegram.text import parse_html
 
 JULY_MS = int(datetime(2027, 7, 1, tzinfo=UTC).timestamp()) * 1_000
 

@@ -14,7 +14,7 @@ from redis.asyncio import Redis
 import engine.lanes
 from engine.ids import IdMinter
 from engine.lanes import Lanes, Worker
-from tests.support.waiting import TIMEOUT_S
+from testbed.waiting import TIMEOUT_S
 
 
 @pytest.mark.parametrize("documented", [Lanes, Worker])

@@ -12,8 +12,8 @@ from redis.asyncio import Redis
 from redis.exceptions import ConnectionError as RedisConnectionError
 
 from engine.lanes import Job, Lanes, State, Submission
+from testbed.waiting import TIMEOUT_S, wait_until
 from tests.engine.lanes.naming import job, room
-from tests.support.waiting import TIMEOUT_S, wait_until
 
 
 @pytest.fixture(autouse=True)

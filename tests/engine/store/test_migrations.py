@@ -16,7 +16,7 @@ from engine.store.tables import metadata
 from engine.store.urls import parse_database_url
 from migrations.run import _LOCK, check_schema, open_transaction, upgrade
 from migrations.schema import WrongSchemaError
-from tests.support.waiting import wait_until
+from testbed.waiting import wait_until
 
 
 async def test_migrations_match_the_table_definitions(database_url: str) -> None:

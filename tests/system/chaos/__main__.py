@@ -18,8 +18,8 @@ from pathlib import Path
 import uvloop
 
 from bot.runtime.logs import configure_logs
-from tests.support.fake_telegram import FakeTelegram
-from tests.support.installation import Installation
+from testbed.fake_telegram import FakeTelegram
+from testbed.installation import Installation
 from tests.system.chaos.playing import Chaos, Outcome
 
 

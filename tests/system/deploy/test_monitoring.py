@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 from bot.monitoring.alerts import Alert
-from tests.support.servers.tools import provide_promtool, require
+from testbed.servers.tools import provide_promtool, require
 
 ROOT: Final = Path(__file__).parents[3]
 PROMETHEUS: Final = ROOT / "deploy/prometheus"

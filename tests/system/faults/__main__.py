@@ -23,7 +23,7 @@ from bot.runtime.logs import configure_logs
 from bot.runtime.valkey import EmbeddedValkey
 from engine.store.database import Database
 from migrations.run import upgrade
-from tests.support.servers.postgres import PostgresServer
+from testbed.servers.postgres import PostgresServer
 from tests.system.faults.actions import ACTIONS
 from tests.system.faults.calls import Fault, Site
 from tests.system.faults.matrix import Report, open_matrix

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from testbed.servers.hosting import Certificate, create_certificate
 from tests.bot.conftest import run_bot, telegram
 from tests.bot.telegram.conftest import ana, ben, group
-from tests.support.servers.hosting import Certificate, create_certificate
 
 __all__ = ["ana", "ben", "group", "run_bot", "telegram"]
 

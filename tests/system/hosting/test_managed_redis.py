@@ -17,11 +17,11 @@ from bot.runtime.valkey import EmbeddedValkey
 from bot.settings import load_settings
 from engine import redis_keys
 from engine.service.workers.maintenance import Maintenance
+from testbed.fake_telegram import Chat, User
+from testbed.servers.cluster import find_free_ports
+from testbed.servers.hosting import Certificate
 from tests.bot.conftest import RunBot
 from tests.bot.telegram.guessing import start_round
-from tests.support.fake_telegram import Chat, User
-from tests.support.servers.cluster import find_free_ports
-from tests.support.servers.hosting import Certificate
 
 on_sqlite = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 AddUser = Callable[[str], Awaitable[str]]

@@ -11,13 +11,13 @@ from pydantic import SecretStr
 from bot.errors import ProgramError
 from bot.settings import load_settings
 from bot.telegram.api import NotSentError, open_bot
+from testbed.fake_telegram import Chat, FakeTelegram, User
+from testbed.servers.cluster import find_free_ports
+from testbed.servers.hosting import run_microsocks, run_nginx
 from tests.bot.conftest import RunBot
 from tests.bot.telegram.guessing import start_round
 from tests.bot.telegram.test_mini_app import launch_data, read_link
-from tests.support.fake_telegram import Chat, FakeTelegram, User
 from tests.support.http import open_http
-from tests.support.servers.cluster import find_free_ports
-from tests.support.servers.hosting import run_microsocks, run_nginx
 
 
 @pytest.fixture(autouse=True)

@@ -24,11 +24,11 @@ from bot.telegram.profile import BotProfile
 from bot.web.miniapp.telegram_access import TelegramAccess
 from engine import redis_keys
 from engine.service.core.context import Services
+from testbed.fake_telegram import Chat, FakeTelegram, Fault, Message
+from testbed.waiting import wait_until
 from tests.bot.cli.test_doctor_chat import Lines
 from tests.bot.conftest import build_poller, build_route, build_webhook, make_settings
 from tests.bot.telegram.guessing import live_boards, start_round, tap
-from tests.support.fake_telegram import Chat, FakeTelegram, Fault, Message
-from tests.support.waiting import wait_until
 
 Count = Callable[[], int]
 

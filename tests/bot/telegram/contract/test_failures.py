@@ -22,12 +22,12 @@ import pytest
 from bot.texts.translations import ENGLISH, TRANSLATIONS
 from engine.retries import summarize_error
 from engine.service.core.context import Services
+from testbed.fake_telegram import Call, Chat, FakeTelegram, Fault
+from testbed.waiting import wait_until
 from tests.bot.conftest import RunBot
 from tests.bot.telegram.contract import scenarios
 from tests.bot.telegram.contract.scenarios import Case, Count, Shared
 from tests.bot.telegram.contract.sources import find_used_methods
-from tests.support.fake_telegram import Call, Chat, FakeTelegram, Fault
-from tests.support.waiting import wait_until
 
 _MAX_CASES: Final = 50
 """More cases at once would time out on a busy machine."""
@@ -113,7 +113,7 @@ class Table:
         try:
             async with self._slots:
                 count = await self._play(scenario, case, expected)
-        except (Exception, pytest.fail.Exception) as error:  # noqa: BLE001 - the others go on
+        except Exception as error:  # noqa: BLE001 - the others go on
             self._problems.append(f"{name}: {summarize_error(error)}")
         else:
             self._counts[name] = count, expected

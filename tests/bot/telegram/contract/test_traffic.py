@@ -21,6 +21,16 @@ from bot.telegram.inbound.handlers import ALLOWED_UPDATES
 from bot.telegram.outbound import notices
 from bot.texts.translations import TRANSLATIONS
 from engine import redis_keys
+from testbed.fake_telegram import (
+    ANONYMOUS_ADMIN,
+    AUTO_FORWARD,
+    Call,
+    FakeTelegram,
+    Fault,
+    User,
+)
+from testbed.fake_telegram.text import Json
+from testbed.waiting import wait_until
 from tests.bot.cli.test_doctor_chat import Lines
 from tests.bot.conftest import RunBot
 from tests.bot.telegram.contract.sources import find_used_methods
@@ -35,17 +45,7 @@ from tests.bot.telegram.guessing import (
 from tests.bot.telegram.test_daily import open_from
 from tests.bot.telegram.test_mini_app import launch_data
 from tests.bot.web.miniapp.client import MiniAppClient
-from tests.support.fake_telegram import (
-    ANONYMOUS_ADMIN,
-    AUTO_FORWARD,
-    Call,
-    FakeTelegram,
-    Fault,
-    User,
-)
-from tests.support.fake_telegram.text import Json
 from tests.support.http import open_http
-from tests.support.waiting import wait_until
 
 _BUTTON: Final = {"text": "a", "callback_data": "a", "colour": "red"}
 _WRONG_CALLS: Final = {

@@ -4,8 +4,8 @@ import pytest
 
 from bot.telegram.inbound.inbox import Inbox
 from engine.service.core.context import Services
+from testbed.fake_telegram import Chat, FakeTelegram
 from tests.bot.telegram.inbound.entry import open_inbox
-from tests.support.fake_telegram import Chat, FakeTelegram
 from tests.support.room import Room
 
 

@@ -9,11 +9,11 @@ from bot.telegram.inbound.allow_list import reduce_update
 from bot.telegram.inbound.inbox import Inbox
 from engine.service.core.context import Services
 from engine.service.core.directory import read_room_at
+from testbed.fake_telegram import Chat, FakeTelegram, User
+from testbed.waiting import TIMEOUT_S, wait_until
 from tests.bot.conftest import build_inbox
-from tests.support.fake_telegram import Chat, FakeTelegram, User
-from tests.support.fake_telegram.conftest import connect
 from tests.support.room import Room
-from tests.support.waiting import TIMEOUT_S, wait_until
+from tests.testbed.fake_telegram.conftest import connect
 
 
 def build_updates(chat: Chat, user: User, text: str, count: int = 1) -> list[Json]:

@@ -17,6 +17,8 @@ from engine.service.core.updates import (
     group_of_chat,
     urgent_group_of_chat,
 )
+from testbed.fake_telegram import Chat, Fault, User
+from testbed.waiting import wait_until
 from tests.bot.telegram.inbound.entry import (
     build_crowd_updates,
     build_press,
@@ -28,9 +30,7 @@ from tests.bot.telegram.inbound.entry import (
     open_inbox,
     read_counter,
 )
-from tests.support.fake_telegram import Chat, Fault, User
 from tests.support.room import Room
-from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 

@@ -20,11 +20,11 @@ from bot.errors import ProgramError
 from bot.telegram.inbound import polling
 from bot.telegram.inbound.webhook import Webhook
 from engine.service.core.context import Services
+from testbed.fake_telegram import Chat, FakeTelegram
+from testbed.servers.cluster import find_free_ports
+from testbed.waiting import wait_until
 from tests.bot.cli.program import run
 from tests.bot.conftest import RunBot, build_poller, build_webhook, make_settings
-from tests.support.fake_telegram import Chat, FakeTelegram
-from tests.support.servers.cluster import find_free_ports
-from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 

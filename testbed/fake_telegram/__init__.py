@@ -13,7 +13,7 @@ async with FakeTelegram() as telegram:
 
 from __future__ import annotations
 
-from tests.support.fake_telegram.chats import (
+from testbed.fake_telegram.chats import (
     ANONYMOUS_ADMIN,
     AUTO_FORWARD,
     CHANNEL,
@@ -22,9 +22,9 @@ from tests.support.fake_telegram.chats import (
     Press,
     User,
 )
-from tests.support.fake_telegram.faults import Fault
-from tests.support.fake_telegram.methods import Call
-from tests.support.fake_telegram.telegram import FakeTelegram
+from testbed.fake_telegram.faults import Fault
+from testbed.fake_telegram.methods import Call
+from testbed.fake_telegram.telegram import FakeTelegram
 
 __all__ = [
     "ANONYMOUS_ADMIN",

@@ -9,14 +9,14 @@ from collections.abc import Callable, Sequence
 from types import TracebackType
 from typing import Final, Self
 
-from tests.support.fake_telegram.chats import Chat, ChatKind, Member, Message, Press, User, ids
-from tests.support.fake_telegram.faults import Fault
-from tests.support.fake_telegram.limits import RateLimits
-from tests.support.fake_telegram.methods import Call, Methods
-from tests.support.fake_telegram.server import Server
-from tests.support.fake_telegram.text import Json
-from tests.support.fake_telegram.updates import UpdateQueue
-from tests.support.fake_telegram.webhook import FAST_BACKOFFS_S
+from testbed.fake_telegram.chats import Chat, ChatKind, Member, Message, Press, User, ids
+from testbed.fake_telegram.faults import Fault
+from testbed.fake_telegram.limits import RateLimits
+from testbed.fake_telegram.methods import Call, Methods
+from testbed.fake_telegram.server import Server
+from testbed.fake_telegram.text import Json
+from testbed.fake_telegram.updates import UpdateQueue
+from testbed.fake_telegram.webhook import FAST_BACKOFFS_S
 
 _TOKEN: Final = "4242:FAKE-token-that-opens-nothing-at-all-00"  # noqa: S105 - of this fake alone
 _FIRST_USER: Final = 6_000_000_000

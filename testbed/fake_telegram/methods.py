@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from tests.support.fake_telegram.chats import Chat, Message, SentText, unix_ms
-from tests.support.fake_telegram.errors import ApiError, bad_request
-from tests.support.fake_telegram.text import Json, MarkupError, parse_html, utf16_length
-from tests.support.fake_telegram.webhook import Webhook
+from testbed.fake_telegram.chats import Chat, Message, SentText, unix_ms
+from testbed.fake_telegram.errors import ApiError, bad_request
+from testbed.fake_telegram.text import Json, MarkupError, parse_html, utf16_length
+from testbed.fake_telegram.webhook import Webhook
 
 if TYPE_CHECKING:
-    from tests.support.fake_telegram.telegram import FakeTelegram
+    from testbed.fake_telegram.telegram import FakeTelegram
 
 _MAX_TEXT: Final = 4_096
 _MAX_ANSWER: Final = 200

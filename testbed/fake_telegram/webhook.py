@@ -14,8 +14,8 @@ from collections.abc import Awaitable, Callable, Container, Sequence
 from typing import Final
 from urllib.parse import urlsplit, urlunsplit
 
-from tests.support.fake_telegram.http_messages import read_http, to_json
-from tests.support.fake_telegram.text import Json
+from testbed.fake_telegram.http_messages import read_http, to_json
+from testbed.fake_telegram.text import Json
 
 REAL_BACKOFFS_S: Final = (0, 2, 4, 8, 16, 32, 64, 120)
 """The schedule of the real Bot API server. The last wait repeats."""

@@ -12,10 +12,10 @@ import pytest
 from telegram import Bot, Update
 from telegram.error import Conflict
 
-from tests.support.fake_telegram import Chat, FakeTelegram, User
-from tests.support.fake_telegram.conftest import connect
-from tests.support.fake_telegram.http_messages import read_http
-from tests.support.waiting import wait_until
+from testbed.fake_telegram import Chat, FakeTelegram, User
+from testbed.fake_telegram.http_messages import read_http
+from testbed.waiting import wait_until
+from tests.testbed.fake_telegram.conftest import connect
 
 
 def texts(updates: tuple[Update, ...]) -> list[str | None]:

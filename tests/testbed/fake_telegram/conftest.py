@@ -9,7 +9,7 @@ import pytest
 from telegram import Bot
 from telegram.request import HTTPXRequest
 
-from tests.support.fake_telegram import Chat, FakeTelegram, User
+from testbed.fake_telegram import Chat, FakeTelegram, User
 
 
 def connect(url: str, token: str) -> Bot:

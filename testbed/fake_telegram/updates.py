@@ -7,10 +7,10 @@ from collections.abc import Callable, Container, Iterable
 from itertools import islice, takewhile
 from typing import Final
 
-from tests.support.fake_telegram.chats import ids
-from tests.support.fake_telegram.errors import ApiError
-from tests.support.fake_telegram.text import Json
-from tests.support.fake_telegram.webhook import Webhook
+from testbed.fake_telegram.chats import ids
+from testbed.fake_telegram.errors import ApiError
+from testbed.fake_telegram.text import Json
+from testbed.fake_telegram.webhook import Webhook
 
 _ONLY_ON_REQUEST: Final = frozenset({"chat_member"})
 _OTHER_POLL: Final = (

@@ -10,10 +10,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Literal
 
-from tests.support.fake_telegram.text import Json, find_commands
+from testbed.fake_telegram.text import Json, find_commands
 
 if TYPE_CHECKING:
-    from tests.support.fake_telegram.telegram import FakeTelegram
+    from testbed.fake_telegram.telegram import FakeTelegram
 
 ChatKind = Literal["private", "group", "supergroup", "channel"]
 Status = Literal["creator", "administrator", "member", "restricted", "left", "kicked"]

@@ -10,14 +10,14 @@ import traceback
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qsl
 
-from tests.support.fake_telegram.errors import ApiError
-from tests.support.fake_telegram.faults import Fault
-from tests.support.fake_telegram.http_messages import read_http, to_json
-from tests.support.fake_telegram.methods import Call
-from tests.support.fake_telegram.text import Json
+from testbed.fake_telegram.errors import ApiError
+from testbed.fake_telegram.faults import Fault
+from testbed.fake_telegram.http_messages import read_http, to_json
+from testbed.fake_telegram.methods import Call
+from testbed.fake_telegram.text import Json
 
 if TYPE_CHECKING:
-    from tests.support.fake_telegram.telegram import FakeTelegram
+    from testbed.fake_telegram.telegram import FakeTelegram
 
 _NO_FAULT: Final = Fault()
 _RESET: Final = struct.pack("ii", 1, 0)

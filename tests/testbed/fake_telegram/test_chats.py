@@ -9,8 +9,8 @@ import pytest
 from telegram import Bot, InlineKeyboardButton, InlineKeyboardMarkup, ReplyParameters, WebAppInfo
 from telegram.error import BadRequest, ChatMigrated, Forbidden, NetworkError, RetryAfter, TimedOut
 
-from tests.support.fake_telegram import Chat, FakeTelegram, Fault, User
-from tests.support.fake_telegram.conftest import connect
+from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
+from tests.testbed.fake_telegram.conftest import connect
 
 
 def keyboard(*labels: str, **button: Any) -> InlineKeyboardMarkup:

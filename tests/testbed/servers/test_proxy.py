@@ -11,7 +11,7 @@ from redis.exceptions import (
     TimeoutError as RedisTimeoutError,
 )
 
-from tests.support.servers.proxy import Proxy
+from testbed.servers.proxy import Proxy
 
 
 async def test_proxy_cuts_refuses_and_stalls_connections(redis: Redis, redis_url: str) -> None:

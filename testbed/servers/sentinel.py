@@ -17,8 +17,8 @@ from redis import Redis
 from redis.exceptions import ConnectionError as RedisConnectionError
 
 from bot.runtime.valkey import EmbeddedValkey
-from tests.support.servers.cluster import find_free_ports
-from tests.support.waiting import wait_until
+from testbed.servers.cluster import find_free_ports
+from testbed.waiting import wait_until
 
 PASSWORD: Final = "s3cret@/nodes"  # noqa: S105 - for servers on loopback
 SENTINEL_PASSWORD: Final = "s3cret-sentinels"  # noqa: S105 - for servers on loopback

@@ -7,7 +7,7 @@ import rattler
 from bot.runtime.conda_installer import CHANNEL, LOCKED_PLATFORM
 from bot.runtime.programs import CondaPackage
 from bot.runtime.valkey import VALKEY
-from tests.support.servers.tools import POSTGRES, PROMETHEUS, REDIS_7
+from testbed.servers.tools import POSTGRES, PROMETHEUS, REDIS_7
 
 
 def _write_lock(package: CondaPackage) -> None:

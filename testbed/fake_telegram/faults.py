@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from tests.support.fake_telegram.chats import Chat
-from tests.support.fake_telegram.text import Json
+from testbed.fake_telegram.chats import Chat
+from testbed.fake_telegram.text import Json
 
 
 @dataclass(slots=True, eq=False)

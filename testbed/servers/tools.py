@@ -14,8 +14,7 @@ from functools import cache, partial
 from importlib.metadata import version
 from pathlib import Path
 from typing import Final, TypeVar
-
-import pytest
+from unittest import SkipTest
 
 from bot.errors import ProgramError
 from bot.runtime.programs import (
@@ -26,7 +25,7 @@ from bot.runtime.programs import (
     run_installer,
 )
 from bot.runtime.valkey import provide_server
-from tests.support.servers import debian
+from testbed.servers import debian
 
 T = TypeVar("T")
 
@@ -67,8 +66,8 @@ def require(tool: T | Missing) -> T:
     if not isinstance(tool, Missing):
         return tool
     if os.environ.get("CI"):
-        pytest.fail(str(tool), pytrace=False)
-    pytest.skip(str(tool))
+        raise ProgramError(str(tool))
+    raise SkipTest(str(tool))
 
 
 @cache

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final, Self
 
 from bot.runtime.valkey import EmbeddedValkey
-from tests.support.servers.postgres import PostgresServer
+from testbed.servers.postgres import PostgresServer
 
 PORT: Final = 10_000 + os.getpid() % 20_000
 """Varies between runs and stays below the ephemeral port range."""

@@ -18,7 +18,7 @@ from typing import Final, Self
 
 import asyncpg
 
-from tests.support.servers.tools import provide_postgres
+from testbed.servers.tools import provide_postgres
 
 _START_S: Final = 60
 _SETTINGS: Final = {

@@ -12,9 +12,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from tests.support.servers.cluster import find_free_ports
-from tests.support.servers.postgres import PostgresServer, drop_privileges
-from tests.support.servers.tools import provide_hosting_program, require
+from testbed.servers.cluster import find_free_ports
+from testbed.servers.postgres import PostgresServer, drop_privileges
+from testbed.servers.tools import provide_hosting_program, require
 
 _START_S: Final = 20
 # Round-robin gives consecutive transactions of a client different sessions.

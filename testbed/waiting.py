@@ -1,4 +1,4 @@
-"""Tests wait for conditions instead of sleeping."""
+"""Waits for conditions, so that tests and benchmarks never sleep."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Final, TypeVar, overload
 
 import psutil
-import pytest
 
 TIMEOUT_S: Final = 30
 """Long enough for a busy machine. Limits on speed belong in the benchmarks."""
@@ -41,8 +40,11 @@ async def wait_until(
 ) -> Any:
     """Call ``predicate`` until it returns a truthy value, and return that value.
 
-    ``predicate`` may be a coroutine function. After ``timeout_ms`` the test fails with
-    ``description``. Long waits poll less often, to leave the processor to other tests.
+    ``predicate`` may be a coroutine function. Long waits poll less often, to leave the processor
+    to other tests.
+
+    Raises:
+        AssertionError: ``timeout_ms`` have passed. The message includes ``description``.
     """
     started_s = time.monotonic()
     while True:
@@ -52,7 +54,7 @@ async def wait_until(
             return answer
         waited_ms = (time.monotonic() - started_s) * 1000
         if waited_ms > timeout_ms:
-            pytest.fail(
+            raise AssertionError(
                 f"waited {timeout_ms} ms in vain until {description}; last answer {answer!r}"
             )
         backoff_ms = min(waited_ms / 10, _MAX_BACKOFF_MS)

@@ -10,8 +10,8 @@ from collections import defaultdict, deque
 from math import ceil
 from typing import Final
 
-from tests.support.fake_telegram.chats import Chat
-from tests.support.fake_telegram.errors import ApiError
+from testbed.fake_telegram.chats import Chat
+from testbed.fake_telegram.errors import ApiError
 
 _GROUP_LIMIT: Final = (20, 60_000)
 """Calls per sliding window of 60 seconds."""

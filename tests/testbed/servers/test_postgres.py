@@ -7,7 +7,7 @@ import subprocess
 from sqlalchemy import text
 
 from engine.store.database import Database
-from tests.support.servers.postgres import PostgresServer
+from testbed.servers.postgres import PostgresServer
 
 
 async def test_killed_server_restarts_despite_a_lingering_child_process() -> None:

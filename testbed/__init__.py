@@ -1,0 +1,1 @@
+"""A simulated Telegram and launchers of real servers, for the demo, tests and benchmarks."""

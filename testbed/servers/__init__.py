@@ -1,0 +1,1 @@
+"""Starts real servers on loopback, and downloads their programs on first use."""
