@@ -59,3 +59,15 @@ async def test_failed_calls_are_logged_once_and_without_quoted_text(
                 with pytest.raises(NetworkError):
                     await bot.get_me()
     assert [(log["method"], log["error"]) for log in logs] == [("getMe", logged)]
+
+
+async def test_edit_that_changes_nothing_is_not_logged(
+    telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("engine.retries._recent_warnings", {})
+    chat = telegram.supergroup("Room", telegram.user("Ana"))
+    async with open_bot(make_settings(telegram)) as bot:
+        message = await bot.send_message(chat.id, "Round 1")
+        with capture_logs() as logs, pytest.raises(NetworkError, match="not modified"):
+            await bot.edit_message_text("Round 1", chat.id, message.id)
+    assert logs == []
