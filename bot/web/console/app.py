@@ -22,7 +22,8 @@ from bot.quotas import Quota, QuotaExceededError
 from bot.settings import Settings
 from bot.web.assets import AssetFolder
 from bot.web.console import access, actions, queries
-from bot.web.console.rendering import Trends, hash_style, load_templates
+from bot.web.console.rendering import hash_style, load_templates
+from bot.web.console.trends import Trends
 from bot.web.console.views import Context, Views
 from bot.web.credentials import read_credentials
 from bot.web.streams import EventStreams
@@ -56,7 +57,10 @@ _log = structlog.get_logger(__name__)
 
 
 class Console:
-    """The console's ASGI app. Event streams close on ``stop`` so they don't delay shutdown."""
+    """The console's ASGI app. Event streams close on ``stop`` so they don't delay shutdown.
+
+    The plots have a history only while ``trends`` runs.
+    """
 
     def __init__(self, services: Services, settings: Settings, stop: asyncio.Event) -> None:
         self._services = services
@@ -71,7 +75,8 @@ class Console:
         self._files = AssetFolder(Path(__file__).parent / "static")
         self._sign_in_page = self._render("enter.html")
         self._render_problem_once = lru_cache(maxsize=64)(self._render_problem)
-        views = Views(services, settings.default_limits)
+        self.trends = Trends(services)
+        views = Views(services, settings.default_limits, self.trends)
         self._views = views
         routes = [
             Route("/enter", self._show_sign_in),
@@ -152,7 +157,7 @@ class Console:
     async def _show(self, template: str, view: View, request: Request) -> Response:
         grant = await self._authenticate(request)
         context = await view(request.query_params)
-        return HTMLResponse(self._render(template, grant=grant, trends=Trends(), **context))
+        return HTMLResponse(self._render(template, grant=grant, **context))
 
     async def _stream(self, template: str, view: View, request: Request) -> ASGIApp:
         grant = await self._authenticate(request)
@@ -163,7 +168,6 @@ class Console:
         self, template: str, view: View, parameters: QueryParams, grant: access.Grant
     ) -> AsyncGenerator[str, None]:
         """Yield the page's live HTML as server-sent events while the link is valid."""
-        trends = Trends()
         interval_s: float = _REFRESH_S
         while not await is_set_within(self._stop, interval_s) and not grant.is_expired:
             started_s = time.monotonic()
@@ -174,7 +178,7 @@ class Console:
             except Exception as error:  # noqa: BLE001 - ``_explain`` logs bugs
                 html = self._render("problem_live.html", problem=_explain(error))
             else:
-                html = self._render(template, grant=grant, trends=trends, **context)
+                html = self._render(template, grant=grant, **context)
             spent_s = time.monotonic() - started_s
             yield f"data:{json.dumps(html)}\n\n"
             # Refresh a slow page less often: operators watch it when the servers are busy.

@@ -2,40 +2,25 @@
 
 import base64
 import hashlib
-import time
-from collections import defaultdict, deque
-from collections.abc import Callable
 from functools import cache
-from typing import Final
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
 
 from bot.texts.operators import format_age, format_time, format_title, format_values
+from bot.web.console.trends import WINDOW_S, Point
 
-_WINDOW_S: Final = 60
 
-
-class Trends:
-    """The values of the last minute, for the plots on an open page."""
-
-    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
-        self._clock = clock
-        self._samples: dict[str, deque[tuple[float, int]]] = defaultdict(deque)
-
-    def extend_line(self, figure: str, value: int) -> list[tuple[float, float]]:
-        """Add a value, and return the points in a 100 by 100 box whose right edge is now."""
-        now_s = self._clock()
-        samples = self._samples[figure]
-        samples.append((now_s, value))
-        while samples[0][0] < now_s - _WINDOW_S:
-            samples.popleft()
-        highest = max(1, *(each for _, each in samples))
-        points = []
-        for at_s, each in samples:
-            x = 100 - 100 * (now_s - at_s) / _WINDOW_S
-            y = 100 - 100 * each / highest
-            points.append((round(x, 1), round(y, 1)))
-        return points
+def place_points(history: list[Point], current: float) -> list[tuple[float, float]]:
+    """Return the last minute and the current value in a 100 by 100 box whose right edge is now."""
+    recent = [point for point in history if point.age_s <= WINDOW_S]
+    recent.append(Point(0, current))
+    highest = max(point.value for point in recent) or 1
+    positions = []
+    for point in recent:
+        x = 100 - 100 * point.age_s / WINDOW_S
+        y = 100 - 100 * point.value / highest
+        positions.append((round(x, 1), round(y, 1)))
+    return positions
 
 
 @cache
@@ -56,6 +41,7 @@ def load_templates() -> Environment:
         number="{:,}".format,
         percent="{:.1%}".format,
         counted=_format_count,
+        place_points=place_points,
     )
     return templates
 

@@ -34,7 +34,8 @@ def make_token(*, is_reader: bool = False, valid_s: int = 600) -> str:
 async def serve_console(services: Services) -> AsyncIterator[str]:
     """Serve the console as if behind a proxy that strips ``/game``. Yield its URL."""
     stop = asyncio.Event()
-    app = build_app(Health(services, None, dict), console=Console(services, SETTINGS, stop))
+    console = Console(services, SETTINGS, stop)
+    app = build_app(Health(services, None, dict), console=console)
 
     async def remove_path(scope: Scope, receive: Receive, send: Send) -> None:
         if scope["path"].startswith("/game/"):
@@ -43,10 +44,12 @@ async def serve_console(services: Services) -> AsyncIterator[str]:
             await Response(status_code=404)(scope, receive, send)
 
     async with serve("127.0.0.1:0", remove_path) as port:
+        sampling = asyncio.create_task(console.trends.run(stop))
         try:
             yield f"http://127.0.0.1:{port}/game/console/"
         finally:
             stop.set()
+            await sampling
 
 
 async def open_room(

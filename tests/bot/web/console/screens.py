@@ -79,7 +79,7 @@ async def photograph(installation: Installation) -> None:
         await room.goto(f"{CONSOLE}enter#{token}")
         await lower_ceiling(room, "Emoji Masters")
         await overview.goto(CONSOLE)
-        await asyncio.sleep(WATCHED_S / 3)  # the plots fill while the console is open
+        await asyncio.sleep(WATCHED_S / 3)
         tasks.create_task(keep_guessing(flood, FLOOD_PER_S, stop))
         await asyncio.sleep(WATCHED_S * 2 / 3)
         await overview.screenshot(path=SCREENS / "console.png", full_page=True)

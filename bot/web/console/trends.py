@@ -1,0 +1,109 @@
+"""Samples the queues in the background, so that the console's plots open with the last minute."""
+
+import asyncio
+import time
+from collections import Counter, defaultdict, deque
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from functools import partial
+from operator import attrgetter
+from typing import Final, NamedTuple
+
+from engine.game.model import Room
+from engine.lanes import GroupStats
+from engine.service.core.context import Services
+from engine.service.core.tasks import repeat
+from engine.service.core.updates import group_of_chat, urgent_group_of_chat
+from engine.service.operators import backlogs
+
+WINDOW_S: Final = 60
+_SAMPLE_S: Final = 3
+_KEPT_SAMPLES: Final = WINDOW_S // _SAMPLE_S
+_SAMPLED_GROUPS: Final = 50
+"""A room with a smaller backlog than this many others is drawn as if it had none."""
+
+Figures = dict[str, float]
+
+
+class Point(NamedTuple):
+    age_s: float
+    value: float
+
+
+class _Backlog(NamedTuple):
+    waiting: int = 0
+    in_flight: int = 0
+    oldest_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class _Sample:
+    """``backlogs`` has the groups of both guesses and updates, whose IDs differ in their brand."""
+
+    taken_s: float
+    totals: Figures
+    backlogs: dict[str, _Backlog]
+    scored: Counter[str]
+
+
+class Trends:
+    """The figures of the last minute. Each is a list of points by its name, oldest first."""
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._samples: deque[_Sample] = deque(maxlen=_KEPT_SAMPLES)
+
+    async def run(self, stop: asyncio.Event) -> None:
+        await repeat(self.take_sample, _SAMPLE_S, stop)
+
+    async def take_sample(self) -> None:
+        services = self._services
+        guesses = await backlogs.read_guess_stats(services, _SAMPLED_GROUPS)
+        updates = await backlogs.read_update_stats(services, _SAMPLED_GROUPS)
+        messages = await services.messages.stats(0)
+        processes = await services.read_processes()
+        totals: Figures = {
+            "waiting_guesses": guesses.waiting,
+            "waiting_updates": updates.waiting,
+            "oldest_ms": max(backlogs.find_oldest_ms(guesses), backlogs.find_oldest_ms(updates)),
+            "scored": processes.scored.total(),
+            "waiting_messages": messages.waiting,
+            "dead": guesses.dead,
+        }
+        by_group = _index_backlogs([*guesses.deepest, *updates.deepest])
+        self._samples.append(_Sample(time.monotonic(), totals, by_group, processes.scored))
+
+    def list_totals(self) -> dict[str, list[Point]]:
+        return self._list_points(attrgetter("totals"))
+
+    def list_room_figures(self, room: Room) -> dict[str, list[Point]]:
+        return self._list_points(partial(_pick_room_figures, room))
+
+    def _list_points(self, pick: Callable[[_Sample], Figures]) -> dict[str, list[Point]]:
+        now_s = time.monotonic()
+        points = defaultdict(list)
+        for sample in self._samples:
+            for name, value in pick(sample).items():
+                points[name].append(Point(now_s - sample.taken_s, value))
+        return points
+
+
+def _index_backlogs(groups: Iterable[GroupStats]) -> dict[str, _Backlog]:
+    """Keep only the numbers: ``GroupStats`` also has a payload, with a player's name."""
+    return {group.id: _Backlog(group.waiting, group.in_flight, group.oldest_ms) for group in groups}
+
+
+def _pick_room_figures(room: Room, sample: _Sample) -> Figures:
+    guesses = sample.backlogs.get(room.id, _Backlog())
+    updates = sample.backlogs.get(group_of_chat(room.chat_ref), _Backlog())
+    urgent = sample.backlogs.get(urgent_group_of_chat(room.chat_ref), _Backlog())
+    return {
+        "waiting_guesses": guesses.waiting,
+        "oldest_guess_ms": guesses.oldest_ms,
+        "guesses_in_flight": guesses.in_flight,
+        "waiting_updates": updates.waiting + urgent.waiting,
+        "oldest_update_ms": max(updates.oldest_ms, urgent.oldest_ms),
+        "updates_in_flight": updates.in_flight + urgent.in_flight,
+        "scored": sample.scored[room.id],
+        "share": sample.scored[room.id] / max(1, sample.totals["scored"]),
+    }
