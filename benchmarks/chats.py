@@ -34,7 +34,7 @@ _JOINING_A_SECOND: Final = 20
 _MAX_WAIT_MS: Final = 300_000
 
 
-Waits = Mapping[str, list[float]]
+_Waits = Mapping[str, list[float]]
 """Latencies in ms, by kind of message."""
 
 
@@ -47,13 +47,13 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
 async def _play(installation: Installation, count: int, seconds: int) -> list[Figure]:
     """Let groups join one after the other, and then play for some time."""
     settings = choose_webhook_settings()
-    waits: Waits = {"new boards": [], "answers": [], "reveals": []}
+    waits: _Waits = {"new boards": [], "answers": [], "reveals": []}
     database = Database(installation.database_url)
     async with FakeTelegram() as telegram:
         await asyncio.to_thread(installation.configure, telegram.url, telegram.token, **settings)
         for name in ("bot", "worker"):
             await asyncio.to_thread(installation.start, name)
-        groups = [Group(telegram, database, waits, number) for number in range(count)]
+        groups = [_Group(telegram, database, waits, number) for number in range(count)]
         playing = [asyncio.create_task(group.play()) for group in groups]
         await asyncio.sleep(count / _JOINING_A_SECOND + seconds)
         for task in playing:
@@ -83,11 +83,11 @@ def _count_peak(sent: Sequence[SentText]) -> int:
     return peak
 
 
-class Group:
+class _Group:
     """A group whose only player begins a round, guesses, and begins the next."""
 
     def __init__(
-        self, telegram: FakeTelegram, database: Database, waits: Waits, number: int
+        self, telegram: FakeTelegram, database: Database, waits: _Waits, number: int
     ) -> None:
         self._player: User = telegram.user(f"Player {number}")
         self.chat: Chat = telegram.supergroup(f"Room {number}", self._player)
