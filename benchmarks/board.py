@@ -28,9 +28,9 @@ from engine.game.clues import Clues, Codes
 from engine.game.rules import SIZES
 from engine.store.database import Database
 from testbed.fake_telegram import Chat, FakeTelegram, Message, User
-from testbed.installation import Installation
+from testbed.installation import Installation, find_baseline_python
+from testbed.rounds import live_boards
 from testbed.waiting import wait_until
-from tests.bot.telegram.guessing import live_boards
 
 _SIZE: Final = SIZES["normal"]
 _PLAYERS: Final = 4
@@ -59,7 +59,7 @@ class _Results:
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
     with processes.open_installation("SQLite") as installation:
-        installation.python = processes.find_baseline_python() or installation.python
+        installation.python = find_baseline_python() or installation.python
         results = uvloop.run(_play(installation, duration_s=150 if is_quick else 400))
     for typists, result in results.items():
         title = f"{typists} of {_PLAYERS} type"

@@ -15,14 +15,14 @@ from typing import Final
 import uvloop
 
 from benchmarks.figure import Figure
-from benchmarks.processes import choose_webhook_settings, open_installation
+from benchmarks.processes import open_installation
 from engine.game.model import Round
 from engine.store import rooms as room_store
 from engine.store.database import Database
 from engine.store.rounds import newest_round
 from testbed.fake_telegram import Chat, FakeTelegram, Message, User
 from testbed.fake_telegram.chats import SentText
-from testbed.installation import Installation
+from testbed.installation import Installation, choose_webhook_settings
 from testbed.waiting import wait_until
 
 _GROUPS: Final = (20, 150, 1_000)

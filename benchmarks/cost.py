@@ -21,20 +21,13 @@ from sqlalchemy import Table, func, select, text
 
 from benchmarks.crowd import Action, Player, act_in_turn, read_known_round
 from benchmarks.figure import Figure, compare
-from benchmarks.processes import (
-    choose_webhook_settings,
-    find_baseline_python,
-    find_pids,
-    open_installation,
-    read_cpu_s,
-    read_resident_bytes,
-)
+from benchmarks.processes import find_pids, open_installation, read_cpu_s, read_resident_bytes
 from engine.ids import MESSAGE
 from engine.lanes import Lanes
 from engine.store.database import Database
 from engine.store.tables import guesses, outbox
 from testbed.fake_telegram import Chat, FakeTelegram
-from testbed.installation import Installation
+from testbed.installation import Installation, choose_webhook_settings, find_baseline_python
 from testbed.waiting import wait_until
 
 _CHATS: Final = 16

@@ -22,8 +22,8 @@ from engine.store.tables import chats, rooms, rounds
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.fake_telegram.http_messages import read_http
 from testbed.fake_telegram.webhook import Connection
+from testbed.rounds import live_boards
 from testbed.waiting import wait_until
-from tests.bot.telegram.guessing import live_boards
 
 PRESSES_PER_GUESS: Final = 6
 """Five emoji and *Guess*, in a ``normal`` round."""

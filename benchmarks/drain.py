@@ -19,8 +19,8 @@ from statistics import median
 from typing import Final
 
 from benchmarks.figure import Figure, compare, open_valkey
-from benchmarks.processes import find_baseline_python
 from benchmarks.queues import GROUPS, send
+from testbed.installation import find_baseline_python
 
 _NODE: Final = Path(__file__).parent / "node" / "drain.cjs"
 _BATCH: Final = 200

@@ -16,20 +16,14 @@ from sqlalchemy import Table, column, func, select, text
 
 from benchmarks.crowd import Action, MiniApps, Player, act_in_turn, add_players, open_rounds
 from benchmarks.figure import Figure
-from benchmarks.processes import (
-    PROCESSES,
-    choose_webhook_settings,
-    find_pids,
-    open_installation,
-    read_resident_bytes,
-)
+from benchmarks.processes import PROCESSES, find_pids, open_installation, read_resident_bytes
 from bot.runtime.startup import open_services
 from bot.settings import load_settings
 from bot.web.server import raise_file_limit
 from engine.service.core.context import Services
 from engine.store.tables import guesses, outbox
 from testbed.fake_telegram import FakeTelegram
-from testbed.installation import Installation
+from testbed.installation import Installation, choose_webhook_settings
 from testbed.waiting import wait_until
 
 _PLAYERS_PER_GROUP: Final = 4

@@ -35,7 +35,7 @@ from engine.store import guesses, rounds as round_store
 from engine.store.statements import insert_new
 from engine.store.tables import outbox, players
 from testbed.installation import Installation
-from tests.support.room import ANA, Room, score_all, unsent
+from testbed.room import ANA, Room, score_all, unsent
 
 _FEW_GUESSES: Final = 100
 _MORE_GUESSES: Final = 2_000

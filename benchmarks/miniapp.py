@@ -28,10 +28,10 @@ from bot.settings import load_settings
 from bot.web.miniapp.app import serve_local_miniapp
 from engine.game.model import Account
 from engine.service.workers.pool import WorkerPool
+from testbed.browser import PHONE, Player, open_browser
+from testbed.miniapp import MiniAppClient
+from testbed.room import ANA, Room, SilentMessenger
 from testbed.waiting import wait_until
-from tests.bot.web.miniapp.client import MiniAppClient, SilentMessenger
-from tests.support.browser import PHONE, Player, open_browser
-from tests.support.room import ANA, Room
 
 LONG_ROUND: Final = 480
 DRAWN: Final = 10

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import socket
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -31,21 +29,6 @@ def open_installation(
         if database == "SQLite":
             installation.database_url = f"sqlite:///{home}/codemojex.sqlite"
         yield installation
-
-
-def find_baseline_python() -> str | None:
-    """Return the Python of the checkout that ``CODEMOJEX_BASELINE`` names, if it is set."""
-    checkout = os.environ.get("CODEMOJEX_BASELINE")
-    if not checkout:
-        return None
-    return str(Path(checkout).absolute() / ".venv" / "bin" / "python")
-
-
-def choose_webhook_settings() -> dict[str, str]:
-    """Return the settings of a bot that gets its updates at a free port."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
-    return {"CODEMOJEX_LISTEN": address, "CODEMOJEX_PUBLIC_URL": f"http://{address}"}
 
 
 def find_pids(installation: Installation) -> dict[str, int]:

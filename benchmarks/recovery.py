@@ -21,9 +21,9 @@ from engine.store.database import DATABASE_ERRORS, Database
 from engine.store.tables import rounds
 from testbed.fake_telegram import Chat, FakeTelegram
 from testbed.installation import Installation
+from testbed.rounds import open_database, read_round, start_round
 from testbed.servers.proxy import Proxy
 from testbed.waiting import wait_until
-from tests.bot.telegram.guessing import open_database, read_round, start_round
 
 _FLOOD: Final = 11_000
 """More commands than a chat's queue holds."""

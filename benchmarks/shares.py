@@ -18,9 +18,9 @@ from engine.service.core.context import Services
 from engine.service.operators import actions
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.installation import Installation
+from testbed.room import OLGA
+from testbed.rounds import live_boards, read_round, start_round
 from testbed.waiting import wait_until
-from tests.bot.telegram.guessing import live_boards, read_round, start_round
-from tests.support.room import OLGA
 
 _WEIGHTS: Final = (8, 3, 1)
 _PLAYERS: Final = 500

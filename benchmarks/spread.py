@@ -10,10 +10,10 @@ import uvloop
 
 from benchmarks.crowd import PRESSES_PER_GUESS, Player, act_in_turn, open_rounds
 from benchmarks.figure import Figure, compare
-from benchmarks.processes import choose_webhook_settings, open_installation
+from benchmarks.processes import open_installation
 from engine.store.database import Database
 from testbed.fake_telegram import FakeTelegram
-from testbed.installation import Installation
+from testbed.installation import Installation, choose_webhook_settings
 from testbed.servers.cluster import Cluster
 
 _PARTITION_COUNTS: Final = (1, 3, 8)

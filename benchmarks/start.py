@@ -27,8 +27,8 @@ from engine.store import plans, rounds
 from engine.store.database import Database
 from testbed.fake_telegram import FakeTelegram
 from testbed.installation import Installation
+from testbed.plans import add_rooms_on_plan
 from testbed.waiting import wait_until
-from tests.engine.service.plans import add_rooms_on_plan
 
 _FEW_ROOMS: Final = 100
 _MIN_ENDS: Final = 3

@@ -1,1 +1,1 @@
-"""A simulated Telegram and launchers of real servers, for the demo, tests and benchmarks."""
+"""A simulated Telegram, real servers and players, for the demo, tests and benchmarks."""

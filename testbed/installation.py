@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -141,3 +142,18 @@ class Installation:
 
     def _command(self, command: str) -> list[str]:
         return [self.python, *self.program, command]
+
+
+def find_baseline_python() -> str | None:
+    """Return the Python of the checkout that ``CODEMOJEX_BASELINE`` names, if it is set."""
+    checkout = os.environ.get("CODEMOJEX_BASELINE")
+    if not checkout:
+        return None
+    return str(Path(checkout).absolute() / ".venv" / "bin" / "python")
+
+
+def choose_webhook_settings() -> dict[str, str]:
+    """Return the settings of a bot that gets its updates at a free port."""
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        address = f"127.0.0.1:{free.getsockname()[1]}"
+    return {"CODEMOJEX_LISTEN": address, "CODEMOJEX_PUBLIC_URL": f"http://{address}"}

@@ -17,7 +17,7 @@ import psutil
 from playwright.async_api import Page, expect
 
 from engine.game.themes import THEMES
-from tests.support.browser import open_browser
+from testbed.browser import open_browser
 
 ROOT: Final = Path(__file__).parents[2]
 _KEEP_TOASTS: Final = """() => {

@@ -1,48 +1,27 @@
-"""Runs a headless browser."""
+"""Devices and a password prompt for browser tests, and helpers for taking screenshots."""
 
 from __future__ import annotations
 
 import asyncio
-import os
 import tempfile
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
-from unittest.mock import patch
 from urllib.parse import urlsplit
-
-from playwright.async_api import Browser, BrowserContext, Page, async_playwright, expect
 
 from bot.runtime.logs import configure_logs
 from bot.runtime.startup import redis_server, run_until_signal
 from bot.settings import Settings, load_settings
+from engine.game.model import Round
 from testbed.servers.hosting import run_nginx
-from testbed.servers.tools import provide_chromium, require
-from testbed.waiting import TIMEOUT_S
 
 SCREENS: Final = Path(__file__).parents[2] / "docs" / "screens"
-PHONE: Final[dict[str, Any]] = {"viewport": {"width": 390, "height": 844}, "has_touch": True}
 SHORT_PHONE: Final[dict[str, Any]] = {"viewport": {"width": 360, "height": 600}, "has_touch": True}
 SMALL_PHONE: Final[dict[str, Any]] = {"viewport": {"width": 320, "height": 568}, "has_touch": True}
 LOGIN: Final[dict[str, Any]] = {"http_credentials": {"username": "olga", "password": "hunter2"}}
 HALF_OPEN: Final[dict[str, Any]] = {"viewport": {"width": 320, "height": 400}, "has_touch": True}
-
-
-@asynccontextmanager
-async def open_browser() -> AsyncIterator[Browser]:
-    chromium = require(provide_chromium())
-    expect.set_options(timeout=TIMEOUT_S * 1_000)
-    async with AsyncExitStack() as stack:
-        # Playwright's driver needs the variables too, and passes them on to the browser.
-        with patch.dict(os.environ, chromium.environment):
-            playwright = await stack.enter_async_context(async_playwright())
-        browser = await playwright.chromium.launch(executable_path=chromium.path)
-        try:
-            yield browser
-        finally:
-            await browser.close()
 
 
 @contextmanager
@@ -68,41 +47,13 @@ def fill_screens(play: Callable[[Settings, str, asyncio.Event], Coroutine[Any, A
             run_until_signal(partial(play, settings, redis_url))
 
 
-class Player:
-    """A player using the Mini App."""
-
-    def __init__(self, page: Page) -> None:
-        self.page = page
-        self.errors: list[str] = []
-        page.on("pageerror", lambda error: self.errors.append(str(error)))
-
-    @classmethod
-    async def open(cls, browser: Browser, address: str, **device: Any) -> Player:
-        """Open the Mini App, on a phone screen by default, and wait for the room to load."""
-        options = PHONE | {"timezone_id": "UTC"} | device
-        context: BrowserContext = await browser.new_context(**options)
-        player = cls(await context.new_page())
-        await player.page.goto(address)
-        await expect(player.page.locator("body")).not_to_have_attribute("data-state", "loading")
-        return player
-
-    async def tap(self, *buttons: int) -> None:
-        """Tap emoji by button index."""
-        for button in buttons:
-            await self.page.locator("#keyboard button").nth(button).tap()
-
-    async def guess(self, *buttons: int) -> str:
-        """Enter and submit a guess. Return the text shown next to the slots."""
-        clear = self.page.get_by_role("button", name="Clear the row")
-        if buttons and await clear.is_visible():
-            await clear.tap()
-        await self.tap(*buttons)
-        await self.page.locator("#guess").tap()
-        score = self.page.locator("output", has_text="%")
-        end = self.page.locator("body[data-state=over]")  # it hides the score of the right guess
-        await expect(score.or_(end).first).to_be_attached()
-        return " ".join((await self.page.locator("output").inner_text()).split())
-
-    async def see(self, sentence: str) -> None:
-        """Wait until a sentence is shown."""
-        await expect(self.page.get_by_text(sentence).filter(visible=True).first).to_be_visible()
+def make_daily_guesses(daily: Round) -> list[tuple[str, ...]]:
+    """Three guesses in emoji that get closer to a code of five places, with all kinds of marks."""
+    first, second, _, fourth, fifth = daily.secret
+    absent = [code for code in daily.keyboard if code not in daily.secret]
+    guesses = [
+        (fourth, absent[0], absent[1], absent[2], fifth),
+        (absent[3], fourth, first, second, fifth),
+        (second, first, absent[0], fourth, fifth),
+    ]
+    return [daily.theme.emoji_of(guess) for guess in guesses]

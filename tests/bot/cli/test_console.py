@@ -12,11 +12,11 @@ import pytest
 
 from bot.web.console.access import Grant
 from engine.service.core.context import Services
+from testbed.http_client import open_http
 from testbed.waiting import TIMEOUT_S, wait_until
 from tests.bot.cli import program
 from tests.bot.conftest import RunBot
 from tests.bot.web.console.client import SETTINGS, make_token, serve_console
-from tests.support.http import open_http
 
 
 def is_listening(port: int) -> bool:

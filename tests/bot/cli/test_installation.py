@@ -22,7 +22,7 @@ from testbed.fake_telegram import FakeTelegram
 from testbed.waiting import wait_until
 from tests.bot.cli.program import run
 from tests.bot.conftest import RunBot
-from tests.support.room import has_stopped
+from tests.support.services import has_stopped
 
 REAL: Final = "4242:real"
 OTHER: Final = "777:other"

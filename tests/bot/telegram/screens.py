@@ -16,18 +16,13 @@ from bot.settings import Settings
 from bot.texts.render import Renderer
 from demo.chat import list_visible
 from engine.game.model import Round
+from testbed.browser import open_browser
 from testbed.fake_telegram import Chat, FakeTelegram, Message, Press, User
+from testbed.rounds import read_round, start_round, tap
 from testbed.waiting import wait_until
-from tests.bot.telegram.guessing import (
-    choose,
-    open_menu,
-    read_round,
-    start_round,
-    tap,
-)
+from tests.bot.telegram.guessing import choose, open_menu
 from tests.bot.telegram.phone import BIG, SMALL, Screen, show_chat
-from tests.support.browser import SCREENS, fill_screens, open_browser
-from tests.support.room import make_daily_guesses
+from tests.support.browser import SCREENS, fill_screens, make_daily_guesses
 
 _PLAYERS: Final = {"en": ("Ana", "Ben", "Mira", "Theo"), "ar": ("لينا", "عمر", "Sam", "نور")}
 

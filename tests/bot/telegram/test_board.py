@@ -10,16 +10,10 @@ from redis.asyncio import Redis
 from bot.settings import Settings
 from bot.telegram.outbound import posts
 from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, Fault, Message, User
+from testbed.rounds import live_boards, read_round, start_round, tap
 from testbed.waiting import wait_until
 from tests.bot.conftest import RunBot
-from tests.bot.telegram.guessing import (
-    hold_messages,
-    live_boards,
-    read_round,
-    start_round,
-    tap,
-    wait_for_scored,
-)
+from tests.bot.telegram.guessing import hold_messages, wait_for_scored
 
 pytestmark = [
     pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True),

@@ -12,8 +12,8 @@ from sqlalchemy import update
 from bot.settings import Settings
 from engine.store.tables import rounds
 from testbed.fake_telegram import Chat, FakeTelegram, Message, User
+from testbed.rounds import live_boards, open_database, read_round, tap
 from testbed.waiting import TIMEOUT_S, wait_until
-from tests.bot.telegram.guessing import live_boards, open_database, read_round, tap
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 

@@ -7,10 +7,10 @@ from sqlalchemy import make_url
 
 from engine.store.postgres import SERVER_SETTINGS
 from testbed.fake_telegram import Chat, User
+from testbed.rounds import start_round
 from testbed.servers.postgres import PostgresServer
 from testbed.servers.proxy import Proxy
 from tests.bot.conftest import RunBot
-from tests.bot.telegram.guessing import start_round
 
 
 @pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)

@@ -5,9 +5,9 @@ from redis.asyncio import Redis
 
 from engine.service.core.context import Services
 from testbed.fake_telegram import Chat
+from testbed.room import Room
 from testbed.waiting import wait_until
 from tests.bot.conftest import RunBot
-from tests.support.room import Room
 
 
 @pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)

@@ -7,7 +7,7 @@ from engine.game.rules import ALL_SIZES
 from engine.game.themes import THEMES
 from engine.ids import RoomId, RoundId
 from testbed.fake_telegram import Chat, FakeTelegram, User
-from tests.bot.telegram.guessing import read_round, start_round
+from testbed.rounds import read_round, start_round
 
 
 @pytest.mark.parametrize(

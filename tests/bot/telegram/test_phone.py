@@ -13,11 +13,11 @@ from bot.texts.render import Renderer
 from bot.texts.translations import TRANSLATIONS
 from engine.game.rules import SIZES
 from engine.ids import RoomId
+from testbed.browser import open_browser
 from testbed.fake_telegram import Chat, Message, User
 from testbed.fake_telegram.text import parse_html
 from tests.bot.telegram.phone import BIG, SMALL, show_chat
 from tests.bot.texts.boards import build_boards
-from tests.support.browser import open_browser
 
 _HAS_ROBOTO: Final = "new FontFace('trial', 'local(Roboto)').load().then(() => true, () => false)"
 _LIST_WRAPPED: Final = """all => all

@@ -24,11 +24,12 @@ from bot.texts.render import Renderer
 from engine.store.tables import outbox
 from testbed.fake_telegram import Chat, FakeTelegram, Message, User
 from testbed.fake_telegram.chats import Member, Status
+from testbed.http_client import open_http
+from testbed.rounds import open_database, read_round
 from testbed.waiting import TIMEOUT_S, wait_until
 from tests.bot.conftest import RunBot
-from tests.bot.telegram.guessing import are_updates_handled, open_database, open_menu, read_round
+from tests.bot.telegram.guessing import are_updates_handled, open_menu
 from tests.bot.telegram.test_mini_app import launch_data
-from tests.support.http import open_http
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 

@@ -12,7 +12,7 @@ from playwright.async_api import Browser
 from bot.runtime.startup import open_services
 from bot.settings import load_settings
 from engine.service.core.context import Services
-from tests.support.browser import open_browser
+from testbed.browser import open_browser
 
 
 def pytest_collectstart(collector: pytest.Collector) -> None:

@@ -9,7 +9,7 @@ from sqlalchemy import Engine, event
 from bot.runtime.startup import open_services
 from bot.settings import load_settings
 from engine.service.core.context import Services
-from tests.support.room import Room
+from testbed.room import Room
 
 
 @pytest.fixture(params=["postgres"])

@@ -16,6 +16,7 @@ from engine.service.core.directory import register_player
 from engine.service.daily.rounds import close_past_dailies, read_daily_results
 from engine.service.play.rounds import end_due_rounds
 from engine.service.workers.maintenance import Maintenance
+from testbed.room import ANA, Room, score_all
 from tests.engine.service.daily.playing import (
     Calendar,
     play,
@@ -23,7 +24,7 @@ from tests.engine.service.daily.playing import (
     private_chat,
     write_all_due_digests,
 )
-from tests.support.room import ANA, Room, age_jobs, score_all
+from tests.support.services import age_jobs
 
 PassTime = Callable[[int], None]
 

@@ -14,9 +14,9 @@ from engine.service.core.directory import register_player, register_room
 from engine.service.daily.groups import join_group
 from engine.store import rounds
 from engine.store.tables import chats, players, rooms
+from testbed.room import ANA, Room, score_all
 from testbed.waiting import wait_until
 from tests.engine.service.daily.playing import private_chat
-from tests.support.room import ANA, Room, score_all
 
 Work = Callable[[Room], Coroutine[Any, Any, object]]
 

@@ -15,7 +15,8 @@ from engine.service.operators import backlogs
 from engine.service.operators.overview import list_late_rooms, read_overview
 from engine.service.operators.status import RoomState, RoomStatus
 from engine.service.play.intake import GuessPayload
-from tests.support.room import Room, age_jobs, claim, queue_updates, report_process
+from testbed.room import Room
+from tests.support.services import age_jobs, claim, queue_updates, report_process
 
 pytestmark = [
     pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True),

@@ -1,6 +1,6 @@
 """How many statements a guess costs on PostgreSQL, without BEGIN and COMMIT."""
 
-from tests.support.room import Room, score_all
+from testbed.room import Room, score_all
 
 
 async def test_guess_takes_one_statement_to_admit_and_four_to_score(

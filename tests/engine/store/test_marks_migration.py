@@ -10,7 +10,7 @@ from bot.settings import load_settings
 from engine.game.clues import Clues
 from engine.store.database import Database
 from migrations.run import _config, open_transaction
-from tests.support.room import Room
+from testbed.room import Room
 
 _OLD_DATA = """
 INSERT INTO chats (id, chat_ref, is_private, title, is_unreachable)

@@ -12,7 +12,7 @@ from uuid import uuid4
 import httpx
 
 from testbed.fake_telegram import Chat, Message, User
-from tests.bot.telegram.guessing import live_boards
+from testbed.rounds import live_boards
 from tests.bot.telegram.test_mini_app import launch_data
 from tests.system.faults.stage import Stage
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from testbed.fake_telegram.chats import Chat, Press
-from tests.bot.telegram.guessing import live_boards
+from testbed.rounds import live_boards
 from tests.system.faults.stage import Stage
 
 _VARYING_COLUMN: Final = re.compile(r".*(_ms|seq|_hash|thread)|source")

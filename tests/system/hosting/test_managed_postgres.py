@@ -17,10 +17,10 @@ from bot.settings import load_settings
 from engine.store.database import Database
 from engine.store.urls import build_dsn, find_ignored_options, parse_database_url
 from testbed.fake_telegram import Chat, User
+from testbed.rounds import start_round
 from testbed.servers.hosting import Certificate, run_pgbouncer
 from testbed.servers.postgres import PostgresServer
 from tests.bot.conftest import RunBot
-from tests.bot.telegram.guessing import start_round
 
 on_empty_postgres = pytest.mark.parametrize("database_url", ["postgres"], indirect=True)
 on_postgres = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)

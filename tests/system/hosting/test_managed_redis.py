@@ -18,10 +18,10 @@ from bot.settings import load_settings
 from engine import redis_keys
 from engine.service.workers.maintenance import Maintenance
 from testbed.fake_telegram import Chat, User
+from testbed.rounds import start_round
 from testbed.servers.cluster import find_free_ports
 from testbed.servers.hosting import Certificate
 from tests.bot.conftest import RunBot
-from tests.bot.telegram.guessing import start_round
 
 on_sqlite = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 AddUser = Callable[[str], Awaitable[str]]

@@ -10,10 +10,10 @@ from redis.asyncio import Redis
 from bot.errors import ProgramError
 from bot.settings import load_settings
 from engine import redis_keys
+from testbed.http_client import open_http
 from testbed.servers.cluster import find_free_ports
 from testbed.waiting import wait_until
 from tests.bot.conftest import RunBot
-from tests.support.http import open_http
 
 
 def test_port_is_the_default_address(monkeypatch: pytest.MonkeyPatch) -> None:

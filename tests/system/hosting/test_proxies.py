@@ -12,12 +12,12 @@ from bot.errors import ProgramError
 from bot.settings import load_settings
 from bot.telegram.api import NotSentError, open_bot
 from testbed.fake_telegram import Chat, FakeTelegram, User
+from testbed.http_client import open_http
+from testbed.rounds import start_round
 from testbed.servers.cluster import find_free_ports
 from testbed.servers.hosting import run_microsocks, run_nginx
 from tests.bot.conftest import RunBot
-from tests.bot.telegram.guessing import start_round
 from tests.bot.telegram.test_mini_app import launch_data, read_link
-from tests.support.http import open_http
 
 
 @pytest.fixture(autouse=True)

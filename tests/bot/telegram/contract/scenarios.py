@@ -25,10 +25,10 @@ from bot.web.miniapp.telegram_access import TelegramAccess
 from engine import redis_keys
 from engine.service.core.context import Services
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, Message
+from testbed.rounds import live_boards, start_round, tap
 from testbed.waiting import wait_until
 from tests.bot.cli.test_doctor_chat import Lines
 from tests.bot.conftest import build_poller, build_route, build_webhook, make_settings
-from tests.bot.telegram.guessing import live_boards, start_round, tap
 
 Count = Callable[[], int]
 

@@ -30,22 +30,16 @@ from testbed.fake_telegram import (
     User,
 )
 from testbed.fake_telegram.text import Json
+from testbed.http_client import open_http
+from testbed.miniapp import MiniAppClient
+from testbed.rounds import live_boards, read_round, start_round, tap
 from testbed.waiting import wait_until
 from tests.bot.cli.test_doctor_chat import Lines
 from tests.bot.conftest import RunBot
 from tests.bot.telegram.contract.sources import find_used_methods
-from tests.bot.telegram.guessing import (
-    choose,
-    live_boards,
-    open_menu,
-    read_round,
-    start_round,
-    tap,
-)
+from tests.bot.telegram.guessing import choose, open_menu
 from tests.bot.telegram.test_daily import open_from
 from tests.bot.telegram.test_mini_app import launch_data
-from tests.bot.web.miniapp.client import MiniAppClient
-from tests.support.http import open_http
 
 _BUTTON: Final = {"text": "a", "callback_data": "a", "colour": "red"}
 _WRONG_CALLS: Final = {

@@ -5,8 +5,8 @@ import pytest
 from bot.telegram.inbound.inbox import Inbox
 from engine.service.core.context import Services
 from testbed.fake_telegram import Chat, FakeTelegram
+from testbed.room import Room
 from tests.bot.telegram.inbound.entry import open_inbox
-from tests.support.room import Room
 
 
 @pytest.fixture

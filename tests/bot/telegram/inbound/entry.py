@@ -10,9 +10,9 @@ from bot.telegram.inbound.inbox import Inbox
 from engine.service.core.context import Services
 from engine.service.core.directory import read_room_at
 from testbed.fake_telegram import Chat, FakeTelegram, User
+from testbed.room import Room
 from testbed.waiting import TIMEOUT_S, wait_until
 from tests.bot.conftest import build_inbox
-from tests.support.room import Room
 from tests.testbed.fake_telegram.conftest import connect
 
 

@@ -18,6 +18,7 @@ from engine.service.core.updates import (
     urgent_group_of_chat,
 )
 from testbed.fake_telegram import Chat, Fault, User
+from testbed.room import Room
 from testbed.waiting import wait_until
 from tests.bot.telegram.inbound.entry import (
     build_crowd_updates,
@@ -30,7 +31,6 @@ from tests.bot.telegram.inbound.entry import (
     open_inbox,
     read_counter,
 )
-from tests.support.room import Room
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 

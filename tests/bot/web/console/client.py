@@ -21,7 +21,7 @@ from bot.web.console.app import Console
 from bot.web.server import serve
 from engine.ids import RoomId
 from engine.service.core.context import Services
-from tests.support.room import Room
+from testbed.room import Room
 
 SETTINGS: Final = Settings.model_construct(telegram_token=SecretStr("1:test"))
 

@@ -21,10 +21,11 @@ from pydantic import SecretStr
 from bot.settings import Settings
 from bot.web.console.access import Grant
 from engine.retries import is_set_within
+from testbed.browser import open_browser
 from testbed.fake_telegram import FakeTelegram
 from testbed.installation import PORT, Installation
-from tests.bot.telegram.guessing import start_round
-from tests.support.browser import SCREENS, open_browser
+from testbed.rounds import start_round
+from tests.support.browser import SCREENS
 
 QUIET_TITLES: Final = ("Friday Friends", "Familia 🌻", "Шахматный клуб", "أصدقاء الحي")
 NAMES: Final = list(product(("Ana", "Ben", "Mira", "Theo", "Noor", "Luis"), ascii_uppercase))

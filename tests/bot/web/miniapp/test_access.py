@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from bot.web.miniapp.access import Session
 from engine.ids import PlayerId, RoomId
-from tests.support.room import ANA
+from testbed.room import ANA
 
 
 async def test_session_lasts_two_hours_and_only_with_its_own_key() -> None:

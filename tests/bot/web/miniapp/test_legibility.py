@@ -10,7 +10,7 @@ import pytest
 from playwright.async_api import Browser
 
 from engine.game.themes import THEMES
-from tests.support.browser import Player
+from testbed.browser import Player
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 

@@ -14,7 +14,7 @@ from engine.service.core.context import Outcome, Services
 from engine.service.operators.actions import set_room_pause
 from engine.service.play.miniapp_views import read_room_view
 from engine.service.play.rounds import end_due_rounds
-from tests.support.room import ANA, BEN, OLGA, Room, score_all, unsent
+from testbed.room import ANA, BEN, OLGA, Room, score_all, unsent
 
 PassTime = Callable[[int], None]
 

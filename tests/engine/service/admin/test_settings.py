@@ -24,9 +24,9 @@ from engine.service.play.intake import GuessIntake
 from engine.service.privacy import accept_deletion
 from engine.store import rounds
 from engine.store.daily import read_player_zone
+from testbed.room import ANA, BEN, MIRA, Room, or_refusal, score_all, unsent
 from tests.engine.service.daily.playing import play_from, private_chat
 from tests.engine.service.test_privacy import press_delete
-from tests.support.room import ANA, BEN, MIRA, Room, or_refusal, score_all, unsent
 
 
 async def read_view(room: Room) -> SettingsView:

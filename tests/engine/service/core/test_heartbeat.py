@@ -5,7 +5,7 @@ from collections.abc import Callable
 from engine import redis_keys
 from engine.service.core.context import Services
 from engine.service.core.metrics import Rejection
-from tests.support.room import report_process
+from tests.support.services import report_process
 
 
 async def test_killed_process_stops_counting_before_its_rejections_and_failures_do(

@@ -13,7 +13,7 @@ from engine.service.daily.digests import write_digest
 from engine.service.daily.groups import join_group
 from engine.service.daily.rounds import report_time_zone
 from engine.store import digests
-from tests.support.room import Room, score_all
+from testbed.room import Room, score_all
 
 
 class Calendar:

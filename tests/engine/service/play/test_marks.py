@@ -9,7 +9,7 @@ from engine.game.model import Account
 from engine.game.rules import Mark
 from engine.service.play import miniapp_views
 from engine.service.play.miniapp_views import read_room_view
-from tests.support.room import ANA, BEN, Room, score_all
+from testbed.room import ANA, BEN, Room, score_all
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["postgres", "sqlite"], indirect=True)
 

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 
 from engine.service.core.context import Services
 from engine.service.workers.pool import WorkerPool
-from tests.bot.web.miniapp.client import SilentMessenger
+from testbed.room import SilentMessenger
 
 
 @asynccontextmanager

@@ -13,10 +13,10 @@ from engine.service.core.context import Outcome, Services
 from engine.service.play.rounds import end_due_rounds
 from engine.service.workers.maintenance import Maintenance
 from engine.store.tables import rounds
+from testbed.room import ANA, BEN, Room
 from testbed.waiting import wait_until
 from tests.engine.lanes.state import travel
 from tests.engine.service.workers.running import working
-from tests.support.room import ANA, BEN, Room
 
 on_postgres = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
 

@@ -18,10 +18,10 @@ from sqlalchemy import select
 from bot.settings import Settings, load_settings
 from engine.store.tables import guesses
 from testbed.fake_telegram import Chat, FakeTelegram, User
+from testbed.http_client import open_http
 from testbed.installation import PORT, Installation
+from testbed.rounds import live_boards, open_database, read_round, start_round, tap
 from testbed.waiting import TIMEOUT_S, wait_until
-from tests.bot.telegram.guessing import live_boards, open_database, read_round, start_round, tap
-from tests.support.http import open_http
 
 _PATIENCE_MS: Final = 60_000
 _SETTINGS: Final = {

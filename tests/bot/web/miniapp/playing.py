@@ -1,79 +1,22 @@
-"""A Mini App client that uses the HTTP API without a browser."""
+"""Prepares the rounds, guesses and dailies that the Mini App shows in a test."""
 
 from __future__ import annotations
 
-import json
 import random
 from collections.abc import Sequence
-from typing import Any
-from uuid import uuid4
 
-import httpx
 from playwright.async_api import Page
 
 from engine.game.days import day_of
-from engine.game.messages import OutgoingMessage
-from engine.game.model import Account, Room as Model, Round
+from engine.game.model import Account
 from engine.game.request_id import RequestId
 from engine.game.rules import DAILY, count_points, draw
 from engine.game.themes import THEMES
 from engine.ids import JobId
 from engine.service.core.context import Services
-from engine.service.workers.delivery import Sent
 from engine.store import guesses, players
 from engine.store.daily import DailyResult, add_code, add_result
-from tests.support.room import ANA, BEN, Room
-
-
-class SilentMessenger:
-    """Sends nothing to chats."""
-
-    async def send(
-        self, _room: Model, _open_round: Round | None, messages: Sequence[OutgoingMessage]
-    ) -> Sent:
-        """Report every message as sent."""
-        return Sent(messages)
-
-    def answer_press(self, *_: object) -> None:
-        """There are no buttons."""
-
-
-class MiniAppClient:
-    """One player's Mini App session.
-
-    Args:
-        http: a client with the Mini App's base URL.
-
-    Attributes:
-        states: the room states received while ``follow`` runs.
-    """
-
-    def __init__(self, http: httpx.AsyncClient) -> None:
-        self._http = http
-        self.states: list[dict[str, Any]] = []
-
-    async def open(self) -> None:
-        """Get a token."""
-        self._http.headers["authorization"] = "tma"
-        async with self._http.stream("GET", "page/stream") as stream:
-            session = json.loads((await anext(stream.aiter_lines())).removeprefix("data:"))
-        self._http.headers["authorization"] = f"Bearer {session['token']}"
-
-    async def post(self, path: str, **body: Any) -> httpx.Response:
-        """Post a player action, with a new request ID unless one is given."""
-        return await self._http.post(f"page/{path}", json={"id": str(uuid4()), **body})
-
-    async def get(self, path: str) -> httpx.Response:
-        return await self._http.get(f"page/{path}")
-
-    async def follow(self, states: int | None = None) -> None:
-        """Collect states until the stream ends or the requested number has arrived."""
-        async with self._http.stream("GET", "page/stream") as stream:
-            async for line in stream.aiter_lines():
-                if line.startswith("data:") and "round" in (state := json.loads(line[5:])):
-                    self.states.append(state)
-                    if len(self.states) == states:
-                        return
+from testbed.room import ANA, BEN, Room
 
 
 async def secret_buttons(room: Room) -> list[int]:

@@ -1,8 +1,7 @@
-"""A test room. Guesses are scored on demand, and answers are read from the outbox."""
+"""A room without Telegram. Guesses are scored on demand, and answers are read from the outbox."""
 
 from __future__ import annotations
 
-import json
 from collections.abc import Awaitable, Iterator, Sequence
 from itertools import count
 from typing import TypeVar
@@ -10,19 +9,16 @@ from typing import TypeVar
 from sqlalchemy import select
 
 from bot.commands import CommandDispatcher
-from engine import redis_keys
-from engine.game.messages import Message, OutgoingMessage, Refusal, RefusedError
-from engine.game.model import Account, ChatLocation, Round
+from engine.game.messages import OutgoingMessage, Refusal, RefusedError
+from engine.game.model import Account, ChatLocation, Room as RoomModel, Round
 from engine.game.operations import Operator
 from engine.game.request_id import Press, message_request_id
 from engine.game.settings import Choice, Setting
-from engine.ids import UPDATE
-from engine.lanes import NO_CAP, Job, Lanes, RedisClient, Submission
 from engine.service.admin.settings import change_setting
 from engine.service.core.context import Outcome, Services
 from engine.service.core.requests import Request
-from engine.service.core.updates import group_of_chat
 from engine.service.play.views import Board, read_board
+from engine.service.workers.delivery import Sent
 from engine.service.workers.scoring import score_guesses
 from engine.store import rooms, rounds
 from engine.store.outbox import find_delivery
@@ -137,24 +133,6 @@ async def or_refusal(call: Awaitable[M]) -> M | Refusal:
         return error.refusal
 
 
-def make_daily_guesses(daily: Round) -> list[tuple[str, ...]]:
-    """Three guesses in emoji that get closer to a code of five places, with all kinds of marks."""
-    first, second, _, fourth, fifth = daily.secret
-    absent = [code for code in daily.keyboard if code not in daily.secret]
-    guesses = [
-        (fourth, absent[0], absent[1], absent[2], fifth),
-        (absent[3], fourth, first, second, fifth),
-        (second, first, absent[0], fourth, fifth),
-    ]
-    return [daily.theme.emoji_of(guess) for guess in guesses]
-
-
-async def claim(services: Services, most: int = 200, lease_ms: int = 30_000) -> Sequence[Job]:
-    """Take guesses as the worker of the only partition does."""
-    (lanes,) = services.guesses.queues
-    return await lanes.claim(most, lease_ms)
-
-
 async def score_all(services: Services) -> int:
     """Score all claimable guesses and return their count."""
     scored = 0
@@ -164,13 +142,6 @@ async def score_all(services: Services) -> int:
             await lanes.complete(jobs)
             scored += len(jobs)
     return scored
-
-
-async def bury_all(services: Services, error: str) -> None:
-    """Fail all queued guesses until they become dead letters."""
-    while jobs := await claim(services):
-        for job in jobs:
-            await services.guesses.of(job.group).retry(job, error, delay_ms=0)
 
 
 async def unsent(services: Services) -> list[OutgoingMessage]:
@@ -185,33 +156,14 @@ async def unsent(services: Services) -> list[OutgoingMessage]:
     return delivery.unsent if delivery else []
 
 
-def contents(messages: Sequence[OutgoingMessage]) -> list[Message]:
-    return [message.content for message in messages]
+class SilentMessenger:
+    """Sends nothing to chats."""
 
+    async def send(
+        self, _room: RoomModel, _open_round: Round | None, messages: Sequence[OutgoingMessage]
+    ) -> Sent:
+        """Report every message as sent."""
+        return Sent(messages)
 
-async def queue_updates(services: Services, chat_ref: int, count: int) -> None:
-    """Let updates of one sender wait in a chat's queue."""
-    group = group_of_chat(chat_ref)
-    jobs = [Submission(group, services.ids.mint(UPDATE), b"{}") for _ in range(count)]
-    await services.updates.enqueue_many(jobs, lane_cap=NO_CAP)
-
-
-async def report_process(
-    services: Services, roles: str, pending_at_telegram: int | None = None
-) -> None:
-    """Make this process count as one with these roles, such as ``bot worker``."""
-    services.heartbeat.record.roles = roles.split()
-    services.heartbeat.record.pending_at_telegram = pending_at_telegram
-    await services.beat()
-
-
-async def has_stopped(redis: RedisClient, node: int) -> bool:
-    """Whether the bot or worker with this node number has written its last heartbeat."""
-    record = await redis.get(redis_keys.heartbeat(node))
-    return record is not None and not json.loads(record)["roles"]
-
-
-async def age_jobs(services: Services, queue: str, seconds: int) -> None:
-    """Advance the clock of a queue, such as ``cm.updates``, so that its jobs are older."""
-    now_us = await Lanes(services.redis, queue, job_kind=UPDATE).now_us()
-    await services.redis.hset(f"emq:{{{queue}}}:state", "clock", now_us + seconds * 1_000_000)
+    def answer_press(self, *_: object) -> None:
+        """There are no buttons."""

@@ -1,0 +1,47 @@
+"""A Mini App client that uses the HTTP API without a browser."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+from uuid import uuid4
+
+import httpx
+
+
+class MiniAppClient:
+    """One player's Mini App session.
+
+    Args:
+        http: a client with the Mini App's base URL.
+
+    Attributes:
+        states: the room states received while ``follow`` runs.
+    """
+
+    def __init__(self, http: httpx.AsyncClient) -> None:
+        self._http = http
+        self.states: list[dict[str, Any]] = []
+
+    async def open(self) -> None:
+        """Get a token."""
+        self._http.headers["authorization"] = "tma"
+        async with self._http.stream("GET", "page/stream") as stream:
+            session = json.loads((await anext(stream.aiter_lines())).removeprefix("data:"))
+        self._http.headers["authorization"] = f"Bearer {session['token']}"
+
+    async def post(self, path: str, **body: Any) -> httpx.Response:
+        """Post a player action, with a new request ID unless one is given."""
+        return await self._http.post(f"page/{path}", json={"id": str(uuid4()), **body})
+
+    async def get(self, path: str) -> httpx.Response:
+        return await self._http.get(f"page/{path}")
+
+    async def follow(self, states: int | None = None) -> None:
+        """Collect states until the stream ends or the requested number has arrived."""
+        async with self._http.stream("GET", "page/stream") as stream:
+            async for line in stream.aiter_lines():
+                if line.startswith("data:") and "round" in (state := json.loads(line[5:])):
+                    self.states.append(state)
+                    if len(self.states) == states:
+                        return

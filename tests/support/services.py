@@ -1,0 +1,58 @@
+"""Reads and changes the queues, messages and heartbeats of ``Services``."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+
+from engine import redis_keys
+from engine.game.messages import Message, OutgoingMessage
+from engine.ids import UPDATE
+from engine.lanes import NO_CAP, Job, Lanes, RedisClient, Submission
+from engine.service.core.context import Services
+from engine.service.core.updates import group_of_chat
+
+
+async def claim(services: Services, most: int = 200, lease_ms: int = 30_000) -> Sequence[Job]:
+    """Take guesses as the worker of the only partition does."""
+    (lanes,) = services.guesses.queues
+    return await lanes.claim(most, lease_ms)
+
+
+async def bury_all(services: Services, error: str) -> None:
+    """Fail all queued guesses until they become dead letters."""
+    while jobs := await claim(services):
+        for job in jobs:
+            await services.guesses.of(job.group).retry(job, error, delay_ms=0)
+
+
+def contents(messages: Sequence[OutgoingMessage]) -> list[Message]:
+    return [message.content for message in messages]
+
+
+async def queue_updates(services: Services, chat_ref: int, count: int) -> None:
+    """Let updates of one sender wait in a chat's queue."""
+    group = group_of_chat(chat_ref)
+    jobs = [Submission(group, services.ids.mint(UPDATE), b"{}") for _ in range(count)]
+    await services.updates.enqueue_many(jobs, lane_cap=NO_CAP)
+
+
+async def report_process(
+    services: Services, roles: str, pending_at_telegram: int | None = None
+) -> None:
+    """Make this process count as one with these roles, such as ``bot worker``."""
+    services.heartbeat.record.roles = roles.split()
+    services.heartbeat.record.pending_at_telegram = pending_at_telegram
+    await services.beat()
+
+
+async def has_stopped(redis: RedisClient, node: int) -> bool:
+    """Whether the bot or worker with this node number has written its last heartbeat."""
+    record = await redis.get(redis_keys.heartbeat(node))
+    return record is not None and not json.loads(record)["roles"]
+
+
+async def age_jobs(services: Services, queue: str, seconds: int) -> None:
+    """Advance the clock of a queue, such as ``cm.updates``, so that its jobs are older."""
+    now_us = await Lanes(services.redis, queue, job_kind=UPDATE).now_us()
+    await services.redis.hset(f"emq:{{{queue}}}:state", "clock", now_us + seconds * 1_000_000)
