@@ -1,0 +1,1 @@
+"""Measures speed and capacity. ``make bench`` runs this package."""
