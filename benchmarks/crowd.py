@@ -6,7 +6,8 @@ import asyncio
 import json
 import random
 import time
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
@@ -15,16 +16,21 @@ from uuid import uuid4
 from init_data_py import sign
 from sqlalchemy import select
 
+from bot.runtime.startup import open_services
+from bot.settings import load_settings
 from engine.game.themes import THEMES, Theme
 from engine.ids import ROUND, RoundId
+from engine.service.core.context import Services
 from engine.store.database import Database
 from engine.store.tables import chats, rooms, rounds
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.fake_telegram.http_messages import read_http
 from testbed.fake_telegram.webhook import Connection
+from testbed.installation import Installation, choose_webhook_settings
 from testbed.rounds import live_boards
 from testbed.waiting import wait_until
 
+PLAYERS_PER_GROUP: Final = 4
 PRESSES_PER_GUESS: Final = 6
 """Five emoji and *Guess*, in a ``normal`` round."""
 _CONCURRENCY: Final = 100
@@ -106,10 +112,10 @@ async def open_rounds(telegram: FakeTelegram, database: Database, count: int) ->
     return owners
 
 
-async def add_players(owners: Sequence[Player], per_group: int) -> list[Player]:
+async def _add_players(owners: Sequence[Player]) -> list[Player]:
     """Let new players join each owner's group. Return them, interleaved by group."""
     players = []
-    for number, owner in enumerate([*owners] * per_group):
+    for number, owner in enumerate([*owners] * PLAYERS_PER_GROUP):
         user = owner.chat.telegram.user(f"Player {number}")
         await owner.chat.send(user, "Hello")  # only members may open the Mini App
         players.append(replace(owner, user=user))
@@ -183,3 +189,35 @@ class MiniApps:
 async def _discard(reader: asyncio.StreamReader) -> None:
     while await reader.read(65_536):
         pass
+
+
+@dataclass(frozen=True, slots=True)
+class Crowd:
+    """Groups with open rounds on a running installation. ``players`` are interleaved by group."""
+
+    telegram: FakeTelegram
+    services: Services
+    players: list[Player]
+    miniapps: MiniApps
+
+
+@asynccontextmanager
+async def open_crowd(
+    installation: Installation, process_names: Sequence[str], groups: int
+) -> AsyncIterator[Crowd]:
+    """Start the processes with a webhook and the Mini App, and fill the groups with players."""
+    settings = choose_webhook_settings()
+    urls = (installation.valkey.url, installation.database_url)
+    async with (
+        FakeTelegram(is_unlimited=True) as telegram,
+        open_services(load_settings(), *urls, is_migrating=True) as services,
+    ):
+        telegram.has_mini_app = True
+        await asyncio.to_thread(installation.configure, telegram.url, telegram.token, **settings)
+        for name in process_names:
+            await asyncio.to_thread(installation.start, name)
+        owners = await open_rounds(telegram, services.database, groups)
+        players = await _add_players(owners)
+        await telegram.updates.wait_until_acknowledged()
+        yield Crowd(telegram, services, players, MiniApps(settings["CODEMOJEX_LISTEN"]))
+        await asyncio.to_thread(installation.stop)

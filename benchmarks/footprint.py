@@ -6,7 +6,6 @@ a worker on PostgreSQL.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator, Sequence
 from typing import Final
 
@@ -14,19 +13,16 @@ import uvloop
 from redis.asyncio import Redis
 from sqlalchemy import Table, column, func, select, text
 
-from benchmarks.crowd import Action, MiniApps, Player, act_in_turn, add_players, open_rounds
+from benchmarks.crowd import PLAYERS_PER_GROUP, Action, MiniApps, Player, act_in_turn, open_crowd
 from benchmarks.figure import Figure
 from benchmarks.processes import PROCESSES, find_pids, open_installation, read_resident_bytes
-from bot.runtime.startup import open_services
-from bot.settings import load_settings
 from bot.web.server import raise_file_limit
 from engine.service.core.context import Services
 from engine.store.tables import guesses, outbox
 from testbed.fake_telegram import FakeTelegram
-from testbed.installation import Installation, choose_webhook_settings
+from testbed.installation import Installation
 from testbed.waiting import wait_until
 
-_PLAYERS_PER_GROUP: Final = 4
 _GUESSES_PER_STEP: Final = 5
 """Guesses per player for each input method: Mini App, buttons and typing."""
 _MAX_STEP_MS: Final = 300_000
@@ -44,26 +40,13 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
 
 
 async def _play(installation: Installation, database: str, groups: int) -> list[Figure]:
-    settings = choose_webhook_settings()
     names = PROCESSES[database]
-    urls = (installation.valkey.url, installation.database_url)
-    async with (
-        FakeTelegram(is_unlimited=True) as telegram,
-        open_services(load_settings(), *urls, is_migrating=True) as services,
-    ):
-        telegram.has_mini_app = True
-        await asyncio.to_thread(installation.configure, telegram.url, telegram.token, **settings)
-        for name in names:
-            await asyncio.to_thread(installation.start, name)
-        run = _Run(installation, services, telegram, database)
-        owners = await open_rounds(telegram, services.database, groups)
-        players = await add_players(owners, _PLAYERS_PER_GROUP)
-        await telegram.updates.wait_until_acknowledged()
-        await run.play_in_miniapps(players, MiniApps(settings["CODEMOJEX_LISTEN"]), names[0])
-        await run.play_in_chats(players)
-        await run.crack_codes(players[:groups])
+    async with open_crowd(installation, names, groups) as crowd:
+        run = _Run(installation, crowd.services, crowd.telegram, database)
+        await run.play_in_miniapps(crowd.players, crowd.miniapps, names[0])
+        await run.play_in_chats(crowd.players)
+        await run.crack_codes(crowd.players[:groups])
         await run.measure_sizes()
-        await asyncio.to_thread(installation.stop)
     return run.figures
 
 
@@ -111,7 +94,7 @@ class _Run:
         await self._measure_tables("room with its players", groups, "chats", "rooms", "players")
         await self._measure_keys("guess", self._guesses, "emq:*:d:*")
         await self._measure_keys(
-            "player who taps", groups * _PLAYERS_PER_GROUP, "codemojex:*:draft*"
+            "player who taps", groups * PLAYERS_PER_GROUP, "codemojex:*:draft*"
         )
         await self._measure_keys("room", groups, "*")
 
