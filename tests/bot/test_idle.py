@@ -8,10 +8,7 @@ from redis.asyncio import Redis
 
 from testbed.fake_telegram import FakeTelegram
 from testbed.waiting import wait_until
-from tests.bot.conftest import RunBot
-from tests.engine.service.conftest import statements
-
-__all__ = ["statements"]
+from tests.bot.running import RunBot
 
 
 class FastMinute:

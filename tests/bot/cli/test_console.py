@@ -15,7 +15,7 @@ from engine.service.core.context import Services
 from testbed.http_client import open_http
 from testbed.waiting import TIMEOUT_S, wait_until
 from tests.bot.cli import program
-from tests.bot.conftest import RunBot
+from tests.bot.running import RunBot
 from tests.bot.web.console.client import SETTINGS, make_token, serve_console
 
 

@@ -14,10 +14,7 @@ from bot.texts.render import Renderer
 from testbed.fake_telegram import Call, Chat, FakeTelegram, Fault, User
 from testbed.rounds import live_boards, read_round, start_round
 from tests.bot.cli import program
-from tests.bot.conftest import RunBot, make_settings
-from tests.bot.telegram.conftest import ana, ben, group
-
-__all__ = ["ana", "ben", "group"]
+from tests.bot.running import RunBot, make_settings
 
 Check = Callable[..., Awaitable[str]]
 

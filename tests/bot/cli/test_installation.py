@@ -21,7 +21,7 @@ from engine.service.core.context import Services
 from testbed.fake_telegram import FakeTelegram
 from testbed.waiting import wait_until
 from tests.bot.cli.program import run
-from tests.bot.conftest import RunBot
+from tests.bot.running import RunBot
 from tests.support.services import has_stopped
 
 REAL: Final = "4242:real"

@@ -13,7 +13,7 @@ from bot.runtime.valkey import find_running_valkey
 from testbed.fake_telegram import FakeTelegram, Fault
 from testbed.waiting import wait_until
 from tests.bot.cli.program import run
-from tests.bot.conftest import RunBot
+from tests.bot.running import RunBot
 
 
 def create_environment(telegram: FakeTelegram, chat_number: int) -> dict[str, str]:

@@ -8,7 +8,7 @@ from telegram.error import NetworkError
 
 from bot.telegram.api import NotSentError, open_bot
 from testbed.fake_telegram import FakeTelegram, Fault
-from tests.bot.conftest import make_settings
+from tests.bot.running import make_settings
 
 
 async def test_connect_timeout_does_not_show_the_token(

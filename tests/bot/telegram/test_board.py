@@ -12,7 +12,7 @@ from bot.telegram.outbound import posts
 from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, Fault, Message, User
 from testbed.rounds import live_boards, read_round, start_round, tap
 from testbed.waiting import wait_until
-from tests.bot.conftest import RunBot
+from tests.bot.running import RunBot
 from tests.bot.telegram.guessing import hold_messages, wait_for_scored
 
 pytestmark = [

@@ -10,7 +10,7 @@ from testbed.fake_telegram import Chat, User
 from testbed.rounds import start_round
 from testbed.servers.postgres import PostgresServer
 from testbed.servers.proxy import Proxy
-from tests.bot.conftest import RunBot
+from tests.bot.running import RunBot
 
 
 @pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)

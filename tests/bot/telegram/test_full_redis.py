@@ -7,7 +7,7 @@ from engine.service.core.context import Services
 from testbed.fake_telegram import Chat
 from testbed.room import Room
 from testbed.waiting import wait_until
-from tests.bot.conftest import RunBot
+from tests.bot.running import RunBot
 
 
 @pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)

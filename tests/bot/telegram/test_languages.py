@@ -9,7 +9,7 @@ import pytest
 from bot.settings import Settings
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.rounds import live_boards, read_round, start_round, tap
-from tests.bot.conftest import RunBot
+from tests.bot.running import RunBot
 from tests.bot.telegram.guessing import choose, open_menu
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)

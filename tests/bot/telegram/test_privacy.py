@@ -16,7 +16,7 @@ from engine.store.tables import metadata
 from testbed.fake_telegram import FakeTelegram
 from testbed.rounds import live_boards, open_database, read_round, start_round, tap
 from testbed.waiting import TIMEOUT_S, wait_until
-from tests.bot.conftest import RunBot
+from tests.bot.running import RunBot
 from tests.bot.telegram.guessing import choose, open_menu
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)

@@ -27,7 +27,7 @@ from testbed.fake_telegram.chats import Member, Status
 from testbed.http_client import open_http
 from testbed.rounds import open_database, read_round
 from testbed.waiting import TIMEOUT_S, wait_until
-from tests.bot.conftest import RunBot
+from tests.bot.running import RunBot
 from tests.bot.telegram.guessing import are_updates_handled, open_menu
 from tests.bot.telegram.test_mini_app import launch_data
 

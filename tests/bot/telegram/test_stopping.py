@@ -12,7 +12,7 @@ from engine.game.model import ChatLocation
 from engine.service.core.context import Services
 from testbed.fake_telegram import Chat, FakeTelegram, Fault
 from testbed.waiting import wait_until
-from tests.bot.conftest import RunBot, make_settings
+from tests.bot.running import RunBot, make_settings
 from tests.support.services import has_stopped
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)

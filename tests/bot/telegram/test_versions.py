@@ -9,7 +9,7 @@ import pytest
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.rounds import start_round
 from testbed.waiting import wait_until
-from tests.bot.conftest import RunBot
+from tests.bot.running import RunBot
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 

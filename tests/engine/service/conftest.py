@@ -1,58 +1,9 @@
 from __future__ import annotations
 
-import random
-from collections.abc import AsyncIterator, Callable, Iterator
-
 import pytest
-from sqlalchemy import Engine, event
-
-from bot.runtime.startup import open_services
-from bot.settings import load_settings
-from engine.service.core.context import Services
-from testbed.room import Room
 
 
 @pytest.fixture(params=["postgres"])
 def migrated_database_url(migrated_database_url: str) -> str:
     """Use only PostgreSQL, to exercise its locks. Chat and Mini App tests use SQLite."""
     return migrated_database_url
-
-
-@pytest.fixture
-async def services(redis_url: str, migrated_database_url: str) -> AsyncIterator[Services]:
-    """Services on an empty server and database. Rounds use a fixed random seed."""
-    async with open_services(
-        load_settings(), redis_url, migrated_database_url, rng_for=random.Random
-    ) as opened:
-        yield opened
-
-
-@pytest.fixture
-def room(services: Services) -> Room:
-    return Room(services)
-
-
-@pytest.fixture
-def pass_time(services: Services, monkeypatch: pytest.MonkeyPatch) -> Callable[[int], None]:
-    """Move this process's clock forward by some ms."""
-    now_ms = services.clock.now_ms
-    passed_ms = 0
-
-    def pass_(ms: int) -> None:
-        nonlocal passed_ms
-        passed_ms += ms
-
-    monkeypatch.setattr(services.clock, "now_ms", lambda: now_ms() + passed_ms)
-    return pass_
-
-
-@pytest.fixture
-def statements() -> Iterator[list[str]]:
-    executed: list[str] = []
-
-    def record(_connection: object, _cursor: object, statement: str, *_: object) -> None:
-        executed.append(statement)
-
-    event.listen(Engine, "before_cursor_execute", record)
-    yield executed
-    event.remove(Engine, "before_cursor_execute", record)

@@ -19,7 +19,7 @@ from bot.cli.serve import serve_telegram
 from engine.store.database import Database
 from engine.store.tables import installation, metadata
 from testbed.fake_telegram import FakeTelegram
-from tests.bot.conftest import make_settings
+from tests.bot.running import make_settings
 from tests.system.faults.calls import Calls
 from tests.system.faults.clock import Clock
 

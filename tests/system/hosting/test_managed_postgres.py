@@ -20,7 +20,7 @@ from testbed.fake_telegram import Chat, User
 from testbed.rounds import start_round
 from testbed.servers.hosting import Certificate, run_pgbouncer
 from testbed.servers.postgres import PostgresServer
-from tests.bot.conftest import RunBot
+from tests.bot.running import RunBot
 
 on_empty_postgres = pytest.mark.parametrize("database_url", ["postgres"], indirect=True)
 on_postgres = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)

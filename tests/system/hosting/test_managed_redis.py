@@ -21,7 +21,7 @@ from testbed.fake_telegram import Chat, User
 from testbed.rounds import start_round
 from testbed.servers.cluster import find_free_ports
 from testbed.servers.hosting import Certificate
-from tests.bot.conftest import RunBot
+from tests.bot.running import RunBot
 
 on_sqlite = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 AddUser = Callable[[str], Awaitable[str]]

@@ -13,7 +13,7 @@ from engine import redis_keys
 from testbed.http_client import open_http
 from testbed.servers.cluster import find_free_ports
 from testbed.waiting import wait_until
-from tests.bot.conftest import RunBot
+from tests.bot.running import RunBot
 
 
 def test_port_is_the_default_address(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,7 +16,7 @@ from testbed.http_client import open_http
 from testbed.rounds import start_round
 from testbed.servers.cluster import find_free_ports
 from testbed.servers.hosting import run_microsocks, run_nginx
-from tests.bot.conftest import RunBot
+from tests.bot.running import RunBot
 from tests.bot.telegram.test_mini_app import launch_data, read_link
 
 

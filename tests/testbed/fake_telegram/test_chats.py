@@ -10,7 +10,7 @@ from telegram import Bot, InlineKeyboardButton, InlineKeyboardMarkup, ReplyParam
 from telegram.error import BadRequest, ChatMigrated, Forbidden, NetworkError, RetryAfter, TimedOut
 
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
-from tests.testbed.fake_telegram.conftest import connect
+from tests.testbed.fake_telegram.client import connect
 
 
 def keyboard(*labels: str, **button: Any) -> InlineKeyboardMarkup:

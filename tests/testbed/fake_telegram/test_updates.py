@@ -15,7 +15,7 @@ from telegram.error import Conflict
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.fake_telegram.http_messages import read_http
 from testbed.waiting import wait_until
-from tests.testbed.fake_telegram.conftest import connect
+from tests.testbed.fake_telegram.client import connect
 
 
 def texts(updates: tuple[Update, ...]) -> list[str | None]:

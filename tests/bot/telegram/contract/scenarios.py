@@ -28,7 +28,7 @@ from testbed.fake_telegram import Chat, FakeTelegram, Fault, Message
 from testbed.rounds import live_boards, start_round, tap
 from testbed.waiting import wait_until
 from tests.bot.cli.test_doctor_chat import Lines
-from tests.bot.conftest import build_poller, build_route, build_webhook, make_settings
+from tests.bot.running import build_poller, build_route, build_webhook, make_settings
 
 Count = Callable[[], int]
 

@@ -24,7 +24,7 @@ from engine.retries import summarize_error
 from engine.service.core.context import Services
 from testbed.fake_telegram import Call, Chat, FakeTelegram, Fault
 from testbed.waiting import wait_until
-from tests.bot.conftest import RunBot
+from tests.bot.running import RunBot
 from tests.bot.telegram.contract import scenarios
 from tests.bot.telegram.contract.scenarios import Case, Count, Shared
 from tests.bot.telegram.contract.sources import find_used_methods

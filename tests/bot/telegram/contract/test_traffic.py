@@ -21,21 +21,14 @@ from bot.telegram.inbound.handlers import ALLOWED_UPDATES
 from bot.telegram.outbound import notices
 from bot.texts.translations import TRANSLATIONS
 from engine import redis_keys
-from testbed.fake_telegram import (
-    ANONYMOUS_ADMIN,
-    AUTO_FORWARD,
-    Call,
-    FakeTelegram,
-    Fault,
-    User,
-)
+from testbed.fake_telegram import ANONYMOUS_ADMIN, AUTO_FORWARD, Call, FakeTelegram, Fault, User
 from testbed.fake_telegram.text import Json
 from testbed.http_client import open_http
 from testbed.miniapp import MiniAppClient
 from testbed.rounds import live_boards, read_round, start_round, tap
 from testbed.waiting import wait_until
 from tests.bot.cli.test_doctor_chat import Lines
-from tests.bot.conftest import RunBot
+from tests.bot.running import RunBot
 from tests.bot.telegram.contract.sources import find_used_methods
 from tests.bot.telegram.guessing import choose, open_menu
 from tests.bot.telegram.test_daily import open_from

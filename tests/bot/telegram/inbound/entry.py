@@ -12,8 +12,8 @@ from engine.service.core.directory import read_room_at
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.room import Room
 from testbed.waiting import TIMEOUT_S, wait_until
-from tests.bot.conftest import build_inbox
-from tests.testbed.fake_telegram.conftest import connect
+from tests.bot.running import build_inbox
+from tests.testbed.fake_telegram.client import connect
 
 
 def build_updates(chat: Chat, user: User, text: str, count: int = 1) -> list[Json]:

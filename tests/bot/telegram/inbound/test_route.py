@@ -24,7 +24,7 @@ from testbed.fake_telegram import Chat, FakeTelegram
 from testbed.servers.cluster import find_free_ports
 from testbed.waiting import wait_until
 from tests.bot.cli.program import run
-from tests.bot.conftest import RunBot, build_poller, build_webhook, make_settings
+from tests.bot.running import RunBot, build_poller, build_webhook, make_settings
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 

@@ -1,0 +1,68 @@
+"""A pytest plugin: the fake Telegram, a group with Ana and Ben, and a bot to run there."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+import pytest
+from pydantic import SecretStr
+
+from bot.cli.serve import serve_telegram
+from bot.settings import Settings
+from bot.texts.translations import ENGLISH, TRANSLATIONS
+from testbed.fake_telegram import Chat, FakeTelegram, User
+from tests.bot.running import RunBot, make_settings
+
+
+@pytest.fixture
+async def telegram() -> AsyncIterator[FakeTelegram]:
+    async with FakeTelegram() as telegram:
+        yield telegram
+
+
+@pytest.fixture
+def ana(telegram: FakeTelegram) -> User:
+    return telegram.user("Ana")
+
+
+@pytest.fixture
+def ben(telegram: FakeTelegram) -> User:
+    return telegram.user("Ben")
+
+
+@pytest.fixture
+def group(telegram: FakeTelegram, ana: User, ben: User) -> Chat:
+    """A supergroup owned by Ana."""
+    return telegram.supergroup("Friday Friends", ana, ben)
+
+
+@pytest.fixture
+def run_bot(
+    telegram: FakeTelegram,
+    redis_url: str,
+    migrated_database_url: str,
+    monkeypatch: pytest.MonkeyPatch,
+) -> RunBot:
+    """A context manager that runs the bot and workers in this process, like ``codemojex up``."""
+    # Publishing the menus in all languages takes 60 calls.
+    monkeypatch.setattr("bot.telegram.profile.TRANSLATIONS", {ENGLISH: TRANSLATIONS[ENGLISH]})
+    monkeypatch.setattr("bot.telegram.inbound.route._PROBE_S", 0)
+
+    @asynccontextmanager
+    async def run(**changes: Any) -> AsyncIterator[Settings]:
+        database = {"database_url": SecretStr(migrated_database_url)}
+        settings = make_settings(telegram, **database | changes)
+        stop = asyncio.Event()
+        running = asyncio.create_task(
+            serve_telegram(settings, redis_url, stop, is_bot=True, is_worker=True)
+        )
+        try:
+            yield settings
+        finally:
+            stop.set()
+            await running
+
+    return run

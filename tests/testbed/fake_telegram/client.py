@@ -1,0 +1,16 @@
+"""A Bot API client for the fake Telegram."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from telegram import Bot
+from telegram.request import HTTPXRequest
+
+
+def connect(url: str, token: str) -> Bot:
+    """Return a client that outwaits any test. It loads no certificates, which saves 0.2 s."""
+    build = partial(HTTPXRequest, read_timeout=600, httpx_kwargs={"verify": False})
+    request = build()
+    poll = build()
+    return Bot(token, base_url=f"{url}/bot", request=request, get_updates_request=poll)
