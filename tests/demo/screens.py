@@ -7,7 +7,7 @@ from pathlib import Path
 from playwright.async_api import expect
 
 from testbed.browser import open_browser
-from tests.demo.test_demo import run_demo
+from tests.demo.running import run_demo
 from tests.support.browser import SCREENS
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from engine import redis_keys
 from engine.game.messages import Message, OutgoingMessage
@@ -11,6 +11,9 @@ from engine.ids import UPDATE
 from engine.lanes import NO_CAP, Job, Lanes, RedisClient, Submission
 from engine.service.core.context import Services
 from engine.service.core.updates import group_of_chat
+
+PassTime = Callable[[int], None]
+"""The fixture ``pass_time``, which takes milliseconds."""
 
 
 async def claim(services: Services, most: int = 200, lease_ms: int = 30_000) -> Sequence[Job]:

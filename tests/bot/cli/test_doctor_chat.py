@@ -14,17 +14,10 @@ from bot.texts.render import Renderer
 from testbed.fake_telegram import Call, Chat, FakeTelegram, Fault, User
 from testbed.rounds import live_boards, read_round, start_round
 from tests.bot.cli import program
+from tests.bot.cli.findings import Lines
 from tests.bot.running import RunBot, make_settings
 
 Check = Callable[..., Awaitable[str]]
-
-
-class Lines(list[str]):
-    def ok(self, text: str) -> None:
-        self.append(f"ok {text}")
-
-    def problem(self, text: str) -> None:
-        self.append(f"PROBLEM {text}")
 
 
 @pytest.fixture

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from itertools import permutations
 from urllib.parse import parse_qs, urlsplit
 
@@ -11,19 +10,12 @@ from sqlalchemy import update
 
 from bot.settings import Settings
 from engine.store.tables import rounds
-from testbed.fake_telegram import Chat, FakeTelegram, Message, User
+from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.rounds import live_boards, open_database, read_round, tap
-from testbed.waiting import TIMEOUT_S, wait_until
+from testbed.waiting import wait_until
+from tests.bot.telegram.links import open_from
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
-
-
-async def open_from(message: Message, user: User, private: Chat) -> None:
-    """Press *Today's code* under a group message, and follow its link."""
-    press = await message.chat.press(user, message, "Today's code")
-    await asyncio.wait_for(press.answer, TIMEOUT_S)
-    await private.send(user, f"/start {press.url.partition('?start=')[2]}")
-    await private.wait_for("6 guesses")
 
 
 async def test_member_solves_the_code_alone_and_the_group_sees_no_spoiler(

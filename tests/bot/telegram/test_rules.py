@@ -29,7 +29,7 @@ from testbed.rounds import open_database, read_round
 from testbed.waiting import TIMEOUT_S, wait_until
 from tests.bot.running import RunBot
 from tests.bot.telegram.guessing import are_updates_handled, open_menu
-from tests.bot.telegram.test_mini_app import launch_data
+from tests.bot.telegram.links import launch_data
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 

@@ -1,16 +1,20 @@
-"""Boards in all stages of a round."""
+"""Boards in all stages of a round, and the width that they must fit."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import islice, permutations, product
+from typing import Final
 
 from engine.game.messages import MarkedGuess, ScoredGuess
 from engine.game.rules import Mark, Size
 from engine.game.themes import THEMES
 from engine.ids import PlayerId, RoundId
 from engine.service.play.views import BOARD_ROWS, LATEST_ROWS, Board
+
+MAX_LINE: Final = 36
+"""In characters. Longer board lines wrap on a phone, which shifts the buttons mid-tap."""
 
 
 def build_boards(size: Size) -> Iterator[Board]:

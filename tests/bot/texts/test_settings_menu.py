@@ -22,7 +22,7 @@ from engine.service.admin.settings import SettingsView
 from engine.store.bans import IgnoredPlayer, hash_account
 from engine.store.rounds import RoundPlayer
 from testbed.fake_telegram.text import parse_html
-from tests.bot.texts.test_translations import MAX_LINE
+from tests.bot.texts.boards import MAX_LINE
 
 JULY_MS = int(datetime(2027, 7, 1, tzinfo=UTC).timestamp()) * 1_000
 

@@ -1,7 +1,5 @@
 """The server's clock was ahead, and is set back."""
 
-from collections.abc import Callable
-
 import pytest
 
 from engine import redis_keys
@@ -24,9 +22,7 @@ from tests.engine.service.daily.playing import (
     private_chat,
     write_all_due_digests,
 )
-from tests.support.services import age_jobs
-
-PassTime = Callable[[int], None]
+from tests.support.services import PassTime, age_jobs
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 

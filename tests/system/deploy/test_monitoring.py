@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import json
 import re
 import shutil
-import subprocess
 from pathlib import Path
 from typing import Any, Final
 
@@ -13,22 +11,13 @@ import pytest
 import yaml
 
 from bot.monitoring.alerts import Alert
-from testbed.servers.tools import provide_promtool, require
+from tests.system.deploy.monitoring import DASHBOARD, PROMETHEUS, promtool
 
 ROOT: Final = Path(__file__).parents[3]
-PROMETHEUS: Final = ROOT / "deploy/prometheus"
 RULES: Final = yaml.safe_load((PROMETHEUS / "alerts.yml").read_text())
 ALERTS: Final[dict[str, dict[str, Any]]] = {
     rule["alert"]: rule for rule in RULES["groups"][0]["rules"]
 }
-DASHBOARD: Final = json.loads((ROOT / "deploy/grafana/codemojex.json").read_text())
-
-
-def promtool(*arguments: str, folder: Path = PROMETHEUS) -> subprocess.CompletedProcess[str]:
-    program = require(provide_promtool())
-    return subprocess.run(
-        [program, *arguments], cwd=folder, check=False, capture_output=True, text=True
-    )
 
 
 def test_prometheus_can_read_the_example_and_its_rules() -> None:

@@ -13,7 +13,7 @@ import httpx
 
 from testbed.fake_telegram import Chat, Message, User
 from testbed.rounds import live_boards
-from tests.bot.telegram.test_mini_app import launch_data
+from tests.bot.telegram.links import launch_data
 from tests.system.faults.stage import Stage
 
 Action = Callable[[Stage], Awaitable[None]]

@@ -17,7 +17,7 @@ from testbed.rounds import start_round
 from testbed.servers.cluster import find_free_ports
 from testbed.servers.hosting import run_microsocks, run_nginx
 from tests.bot.running import RunBot
-from tests.bot.telegram.test_mini_app import launch_data, read_link
+from tests.bot.telegram.links import launch_data, read_link
 
 
 @pytest.fixture(autouse=True)

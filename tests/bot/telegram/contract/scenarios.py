@@ -27,7 +27,7 @@ from engine.service.core.context import Services
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, Message
 from testbed.rounds import live_boards, start_round, tap
 from testbed.waiting import wait_until
-from tests.bot.cli.test_doctor_chat import Lines
+from tests.bot.cli.findings import Lines
 from tests.bot.running import build_poller, build_route, build_webhook, make_settings
 
 Count = Callable[[], int]

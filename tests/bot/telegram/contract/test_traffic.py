@@ -27,12 +27,11 @@ from testbed.http_client import open_http
 from testbed.miniapp import MiniAppClient
 from testbed.rounds import live_boards, read_round, start_round, tap
 from testbed.waiting import wait_until
-from tests.bot.cli.test_doctor_chat import Lines
+from tests.bot.cli.findings import Lines
 from tests.bot.running import RunBot
 from tests.bot.telegram.contract.sources import find_used_methods
 from tests.bot.telegram.guessing import choose, open_menu
-from tests.bot.telegram.test_daily import open_from
-from tests.bot.telegram.test_mini_app import launch_data
+from tests.bot.telegram.links import launch_data, open_from
 
 _BUTTON: Final = {"text": "a", "callback_data": "a", "colour": "red"}
 _WRONG_CALLS: Final = {

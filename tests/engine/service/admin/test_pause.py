@@ -1,7 +1,6 @@
 """Admins pause a room or a whole forum, for some time or until they resume."""
 
 import asyncio
-from collections.abc import Callable
 
 import pytest
 
@@ -15,8 +14,7 @@ from engine.service.operators.actions import set_room_pause
 from engine.service.play.miniapp_views import read_room_view
 from engine.service.play.rounds import end_due_rounds
 from testbed.room import ANA, BEN, OLGA, Room, score_all, unsent
-
-PassTime = Callable[[int], None]
+from tests.support.services import PassTime
 
 
 @pytest.fixture

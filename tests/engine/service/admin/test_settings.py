@@ -26,7 +26,7 @@ from engine.store import rounds
 from engine.store.daily import read_player_zone
 from testbed.room import ANA, BEN, MIRA, Room, or_refusal, score_all, unsent
 from tests.engine.service.daily.playing import play_from, private_chat
-from tests.engine.service.test_privacy import press_delete
+from tests.engine.service.deleting import press_delete
 
 
 async def read_view(room: Room) -> SettingsView:

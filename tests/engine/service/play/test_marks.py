@@ -5,34 +5,15 @@ from __future__ import annotations
 import pytest
 
 from engine.game.messages import BoardUpdate, GuessResult
-from engine.game.model import Account
 from engine.game.rules import Mark
 from engine.service.play import miniapp_views
 from engine.service.play.miniapp_views import read_room_view
-from testbed.room import ANA, BEN, Room, score_all
+from testbed.room import BEN, Room, score_all
+from tests.engine.service.play.spelling import play, send, spell
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["postgres", "sqlite"], indirect=True)
 
 TWO_IN_PLACE = (Mark.IN_PLACE, Mark.IN_PLACE, Mark.ABSENT, Mark.ABSENT)
-
-
-async def spell(room: Room, letters: str) -> tuple[str, ...]:
-    """Turn letters into emoji. The code is ``abcd``, and ``efgh`` are absent."""
-    round_ = await room.round()
-    absent = [code for code in round_.keyboard if code not in round_.secret]
-    emoji = dict(zip("abcdefgh", round_.theme.emoji_of([*round_.secret, *absent]), strict=True))
-    return tuple(emoji[letter] for letter in letters)
-
-
-async def send(room: Room, guesses: str, player: Account = ANA) -> None:
-    for letters in guesses.split():
-        await room.post("".join(await spell(room, letters)), player)
-
-
-async def play(room: Room, guesses: str) -> None:
-    """Score guesses in one batch."""
-    await send(room, guesses)
-    await score_all(room.services)
 
 
 async def test_misses_count_across_batches_without_repeats_and_probes(room: Room) -> None:

@@ -14,7 +14,7 @@ from engine.service.play.intake import GuessIntake
 from engine.service.workers.scoring import score_guesses
 from engine.store import rounds
 from testbed.room import ANA, BEN, Room, score_all, unsent
-from tests.engine.service.play.test_marks import play, send, spell
+from tests.engine.service.play.spelling import play, send, spell
 from tests.support.services import claim
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)

@@ -1,0 +1,23 @@
+"""Deletes a player's data, as ``/deleteme`` does."""
+
+from __future__ import annotations
+
+import asyncio
+
+from engine.game.messages import DeletionOffer, Refusal
+from engine.game.model import Account
+from engine.game.request_id import RequestId
+from engine.service.core.context import Outcome, Services
+from engine.service.core.requests import Request
+from engine.service.privacy import accept_deletion, continue_deletions
+from testbed.room import BEN, Room, or_refusal
+
+
+async def press_delete(room: Room, account: Account = BEN) -> Outcome | Refusal:
+    offer = DeletionOffer(account.account_ref, room.services.clock.now_ms() // 1_000 + 60)
+    request = Request(room.location, account, RequestId(f"press:{account.account_ref}:99"))
+    return await or_refusal(accept_deletion(room.services, request, offer))
+
+
+async def finish_deletions(services: Services) -> None:
+    await continue_deletions(services, asyncio.Event(), grace_ms=0)
