@@ -109,11 +109,19 @@ async def serve_page(
     async with startup.open_services(settings, *urls) as services:
         console_url = f"http://{console_address}"
         demo = Demo(services, telegram, console_url, settings.signing_key)
-        async with serve(address, demo.app) as port:
+        await demo.open_chats()
+        miniapp = await demo.build_miniapp()
+        stop = asyncio.Event()
+        async with serve(address, demo.build_app(miniapp)) as port:
             url = f"http://127.0.0.1:{port}/"
             print(f"The demo runs at {url} until you press Ctrl-C.", flush=True)  # noqa: T201 - a command's output
             open_browser(url, console_url)
-            await demo.run()
+            streaming = asyncio.create_task(miniapp.run(stop))
+            try:
+                await demo.run()
+            finally:
+                stop.set()  # an open event stream would delay the server's end
+                await streaming
 
 
 async def main(stop: asyncio.Event) -> None:

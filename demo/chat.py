@@ -53,5 +53,5 @@ def _draw_bubble(message: Message, name: str) -> str:
 
 def _draw_button(button: Json) -> str:
     style = button.get("style", "")
-    data = escape(button.get("callback_data", ""))
+    data = escape(button.get("callback_data") or button.get("url", ""))
     return f'<button class="{style}" value="{data}">{escape(button["text"])}</button>'

@@ -1,101 +1,131 @@
-"""Floods a second group with typed guesses, and watches that room's queue."""
+"""The groups that you don't see: one that floods, and a quiet one."""
 
 import asyncio
 import itertools
 import time
-from collections import deque
-from typing import Final, NamedTuple
+from typing import Final
 
 from demo.friends import make_probe, read_game
+from demo.stopwatch import Sender, Stopwatch
+from engine.game.model import Room
 from engine.game.operations import Operator
+from engine.lanes import GroupStats
 from engine.service.core.context import Services
-from engine.service.operators.actions import set_global_pause
+from engine.service.core.tasks import spawn
+from engine.service.operators.actions import set_room_limits
 from testbed.fake_telegram import FakeTelegram
 
-DURATION_S: Final = 120
-PAUSE_S: Final = 5
-TICK_S: Final = 0.05
 _GUESSES_PER_S: Final = 200
-_PLAYERS: Final = 200
-_TICKS_PER_SAMPLE: Final = 5
+_LOW_CEILING: Final = 1
+_LOW_CEILING_S: Final = 20
+"""The page, ``static/index.html``, quotes these three figures."""
+_DURATION_S: Final = 30
+_TICK_S: Final = 0.1
+_OVERLOAD: Final = 1.5
+"""A fast machine keeps up even with the low ceiling. It gets this many guesses per scored one."""
+_MAX_BACKLOG: Final = 4_500
+"""Below the room's cap, so that no guess is refused."""
 _OPERATOR: Final = Operator("Demo", "terminal")
 
 
-class Sample(NamedTuple):
-    """The flooded room at a Unix time. ``in_flight`` is the peak since the last sample."""
+class Group:
+    """A chat whose players type wrong guesses in turn. Its round lasts a day."""
 
-    at_s: float
-    waiting: int
-    in_flight: int
-    ceiling: int
-    is_scoring_paused: bool
+    def __init__(
+        self, services: Services, telegram: FakeTelegram, title: str, player_count: int
+    ) -> None:
+        players = [telegram.user(f"Player {number + 1}") for number in range(player_count)]
+        self.chat = telegram.supergroup(title, *players)
+        self._services = services
+        self._players = itertools.cycle(players)
+
+    async def open_round(self) -> None:
+        await self.chat.send(self.chat.owner, "/newgame classic 1440")
+
+    async def type_guesses(self, count: int, stopwatch: Stopwatch, sender: Sender) -> None:
+        """Send guesses, and time the first one."""
+        _, round_ = await read_game(self._services, self.chat)
+        if round_ is None:
+            await self.open_round()
+            return
+        self._forget_messages()
+        guess = "".join(round_.theme.emoji_of(make_probe(round_)))
+        messages = [await self.chat.send(next(self._players), guess) for _ in range(count)]
+        if messages:
+            stopwatch.time_message(sender, messages[0])
+
+    def _forget_messages(self) -> None:
+        """Save memory: the bot needs only its board."""
+        self.chat.sent.clear()
+        kept = [
+            each for each in self.chat.messages.values() if each.keyboard and not each.is_deleted
+        ]
+        self.chat.messages = {each.id: each for each in kept}
 
 
 class Flood:
-    """Guesses are sent until the Unix time ``ends_s``."""
+    """Floods a room while its ceiling is lowered, and then with the default ceiling.
 
-    def __init__(self, services: Services, telegram: FakeTelegram) -> None:
-        self.samples: deque[Sample] = deque(maxlen=300)
-        self.ends_s = 0.0
-        self.paused_s = 0.0
+    ``low_from_s`` and ``low_until_s`` are the times of the latest lowered ceiling, by the monotonic
+    clock.
+    """
+
+    def __init__(self, services: Services, group: Group, stopwatch: Stopwatch) -> None:
+        self.low_from_s = 0.0
+        self.low_until_s = 0.0
+        self._ends_s = 0.0
         self._services = services
-        self._chat = telegram.supergroup("Flooders", telegram.user("Flood admin"))
-        self._players = itertools.cycle([telegram.user(f"Flooder {n}") for n in range(_PLAYERS)])
-        self._sent_until_s = 0.0
-        self._pausing = asyncio.Lock()
+        self._group = group
+        self._stopwatch = stopwatch
 
     @property
     def seconds_left(self) -> float:
-        return max(0, self.ends_s - time.time())
+        return max(0, self._ends_s - time.monotonic())
 
-    async def open_round(self) -> None:
-        await self._chat.send(self._chat.owner, "/newgame classic 1440")
-
-    async def start(self) -> None:
-        self._forget_messages()
-        await self.open_round()  # the last one may have expired
-        self._sent_until_s = time.time()
-        self.ends_s = time.time() + DURATION_S
-
-    def _forget_messages(self) -> None:
-        """A flood leaves 24,000 messages behind. The bot only needs its board."""
-        self._chat.sent.clear()
-        messages = self._chat.messages
-        self._chat.messages = {each.id: each for each in messages.values() if each.keyboard}
-
-    async def send_due_guesses(self) -> None:
-        if not self.seconds_left:
+    def start(self) -> None:
+        if self.seconds_left:
             return
-        _, round_ = await read_game(self._services, self._chat)
-        now_s = time.time()
-        count = round(min(1, now_s - self._sent_until_s) * _GUESSES_PER_S)
-        self._sent_until_s = now_s
-        if round_ is None:
-            return
-        guess = "".join(round_.theme.emoji_of(make_probe(round_)))
-        for _ in range(count):
-            await self._chat.send(next(self._players), guess)
+        self.low_from_s = time.monotonic()
+        self.low_until_s = self.low_from_s + _LOW_CEILING_S
+        self._ends_s = self.low_from_s + _DURATION_S
+        spawn(self._run())
 
-    async def pause_scoring(self) -> None:
-        """Do what ``codemojex pause --all`` does, and undo it after ``PAUSE_S``."""
-        if self._pausing.locked():
-            return
-        async with self._pausing:
-            self.paused_s = time.time()
-            await set_global_pause(self._services, _OPERATOR, is_paused=True)
-            await asyncio.sleep(PAUSE_S)
-            await set_global_pause(self._services, _OPERATOR, is_paused=False)
+    async def read_queue(self) -> GroupStats:
+        room = await self._read_room()
+        stats = await self._services.guesses.stats(0, [room.id])
+        return stats.deepest[0]
 
-    async def take_sample(self) -> None:
-        """A guess is in flight for only a few milliseconds, so look several times."""
-        room, _ = await read_game(self._services, self._chat)
-        if room is None:
-            return
-        looks = []
-        for _ in range(_TICKS_PER_SAMPLE):
-            await asyncio.sleep(TICK_S)
-            looks.append(await self._services.guesses.stats(0, [room.id]))
-        peak = max(stats.deepest[0].in_flight for stats in looks)
-        (group,) = looks[-1].deepest
-        sample = Sample(time.time(), group.waiting, peak, group.ceiling, looks[-1].is_paused)
-        self.samples.append(sample)
+    async def _run(self) -> None:
+        await self._set_ceiling(_LOW_CEILING)
+        await self._send_until(self.low_until_s)
+        await self._set_ceiling(None)
+        await self._send_until(self._ends_s)
+
+    async def _set_ceiling(self, ceiling: int | None) -> None:
+        room = await self._read_room()
+        await set_room_limits(self._services, _OPERATOR, room.id, {"ceiling": ceiling})
+
+    async def _send_until(self, ends_s: float) -> None:
+        sent_s = time.monotonic()
+        scored_before = await self._count_scored()
+        while sent_s < ends_s:
+            await asyncio.sleep(_TICK_S)
+            queue = await self.read_queue()
+            scored = await self._count_scored()
+            now_s = time.monotonic()
+            due = min(1, now_s - sent_s) * _GUESSES_PER_S
+            if queue.ceiling == _LOW_CEILING:
+                due = max(due, _OVERLOAD * (scored - scored_before))
+            count = min(round(due), _MAX_BACKLOG - queue.waiting)
+            await self._group.type_guesses(count, self._stopwatch, "flood")
+            sent_s = now_s
+            scored_before = scored
+
+    async def _count_scored(self) -> int:
+        _, round_ = await read_game(self._services, self._group.chat)
+        return round_.guess_count if round_ else 0
+
+    async def _read_room(self) -> Room:
+        room, _ = await read_game(self._services, self._group.chat)
+        assert room is not None  # noqa: S101 - the page is served once all rooms exist
+        return room

@@ -1,61 +1,94 @@
-"""The demo's web page: your two chats, the flood's controls and the data of the plot."""
+"""The demo's web page: your group, the Mini App, the flood's button and the measured waits."""
 
 import asyncio
+import secrets
 import time
+from functools import partial
 from typing import Final, Literal
 
 from pydantic import BaseModel, Field, ValidationError
 from starlette.applications import Starlette
+from starlette.datastructures import MutableHeaders
 from starlette.middleware import Middleware
 from starlette.middleware.trustedhost import TrustedHostMiddleware
 from starlette.requests import Request
 from starlette.responses import JSONResponse, RedirectResponse, Response
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
+from starlette.types import Message, Receive, Scope, Send
 
-from bot.telegram.links import TODAY
+from bot.telegram.links import link_daily
 from bot.web.console.access import VALID_S, Grant
+from bot.web.miniapp.access import LocalAccess
+from bot.web.miniapp.app import MiniApp
 from demo.chat import STATIC, draw, list_visible
-from demo.flood import TICK_S, Flood
-from demo.friends import TOAST_TIMEOUT_S, Friends
+from demo.flood import Flood, Group
+from demo.friends import Friends, read_game, read_toast
+from demo.stopwatch import CHECK_S, Stopwatch
+from engine.game.model import Account, ChatLocation
+from engine.service.core import directory
 from engine.service.core.context import Services
-from engine.service.core.tasks import repeat, spawn
-from testbed.fake_telegram import Chat, FakeTelegram
+from engine.service.core.tasks import repeat
+from engine.service.play.intake import GuessIntake
+from testbed.fake_telegram import FakeTelegram
 
 _SHOWN_MESSAGES: Final = 60
-_TURN_S: Final = 7
-_PROBE_S: Final = 0.4
-_PROBING_AFTER_PAUSE_S: Final = 15
+_SAMPLE_S: Final = 0.5
+_START_TIMEOUT_MS: Final = 120_000
+"""In Docker Compose, the bot starts at the same time as the demo."""
 
 
 class _Action(BaseModel):
-    """``text`` is a message to send, or the callback data of a button below ``message``."""
+    """``text`` is a message to send, or the callback data or URL of a button below ``message``."""
 
-    verb: Literal["send", "press", "start_flood", "stop_flood", "pause_scoring"]
-    chat: Literal["group", "private"] = "group"
+    verb: Literal["send", "press", "flood"]
     message: int = 0
     text: str = Field("", max_length=4_096)
 
 
 class Demo:
-    """``app`` serves the page. ``signing_key`` signs links to the console at ``console_url``."""
+    """You, your friends and two other groups. ``signing_key`` signs links to the console."""
 
     def __init__(
         self, services: Services, telegram: FakeTelegram, console_url: str, signing_key: bytes
     ) -> None:
+        self._services = services
         self._telegram = telegram
         self._console_url = console_url
         self._signing_key = signing_key
         self._you = telegram.user("Alex", language_code="en")
-        group = telegram.supergroup("Friday Friends", self._you)
-        self._chats = {"group": group, "private": telegram.private(self._you)}
-        self._friends = Friends(services, group)
-        self._flood = Flood(services, telegram)
-        self.app = Starlette(
+        self._chat = telegram.supergroup("Friday Friends", self._you)
+        telegram.private(self._you)  # the bot posts the result of your daily there
+        self._stopwatch = Stopwatch(services)
+        self._friends = Friends(services, self._chat, self._stopwatch)
+        self._neighbours = Group(services, telegram, "Book Club", player_count=4)
+        self._flooders = Group(services, telegram, "Flooders", player_count=200)
+        self._flood = Flood(services, self._flooders, self._stopwatch)
+
+    async def open_chats(self) -> None:
+        """Add the bot to your group, and start rounds in the other two."""
+        await self._chat.set_status(self._telegram.bot, "member")
+        await self._chat.wait_for("", timeout_ms=_START_TIMEOUT_MS)
+        for group in (self._neighbours, self._flooders):
+            await group.open_round()
+            await group.chat.wait_for("Round 1")
+
+    async def build_miniapp(self) -> MiniApp:
+        """Return the real Mini App, which lets you into your group's room without a login."""
+        services = self._services
+        account = Account(self._you.id, self._you.first_name)
+        room = await directory.register_room(services, ChatLocation(self._chat.id))
+        private_room = await directory.register_private_room(services, account)
+        access = LocalAccess(room.id, private_room.id, account)
+        return MiniApp(services, GuessIntake(services), access, key=secrets.token_bytes(32))
+
+    def build_app(self, miniapp: MiniApp) -> Starlette:
+        return Starlette(
             routes=[
                 Route("/state", self._show_state),
                 Route("/act", self._act, methods=["POST"]),
                 Route("/console", self._open_console),
+                Mount("/app", partial(self._serve_miniapp, miniapp)),
                 Mount("/", StaticFiles(directory=STATIC, html=True)),
             ],
             # Other sites must not reach the page by DNS rebinding.
@@ -63,34 +96,64 @@ class Demo:
         )
 
     async def run(self) -> None:
-        """Add the bot to the group, and let everybody else play until cancelled."""
-        await self._chats["group"].set_status(self._telegram.bot, "member")
-        await self._friends.start_round()
-        await self._chats["private"].send(self._you, "/start")
-        await self._flood.open_round()
+        """Let everybody else play until cancelled."""
         stop = asyncio.Event()  # never set: it would wait for a friend's toast
         await asyncio.gather(
-            repeat(self._friends.take_turn, _TURN_S, stop),
-            repeat(self._probe_if_watched, _PROBE_S, stop),
-            repeat(self._flood.send_due_guesses, TICK_S, stop),
-            repeat(self._flood.take_sample, TICK_S, stop),
+            repeat(self._sample_quiet_room, _SAMPLE_S, stop),
+            repeat(self._sample_flooding_room, _SAMPLE_S, stop),
+            repeat(self._stopwatch.look_for_scores, CHECK_S, stop),
         )
 
-    async def _probe_if_watched(self) -> None:
-        if self._flood.seconds_left or time.time() < self._flood.paused_s + _PROBING_AFTER_PAUSE_S:
-            await self._friends.probe()
+    async def _is_playing(self) -> bool:
+        room, round_ = await read_game(self._services, self._chat)
+        return room is not None and round_ is not None and not room.is_paused
+
+    async def _sample_quiet_room(self) -> None:
+        """Time a guess in your room. While it takes no guesses, the neighbours stand in for it."""
+        if await self._is_playing():
+            await self._friends.take_turn(is_hurried=self._flood.seconds_left > 0)
+        else:
+            await self._neighbours.type_guesses(1, self._stopwatch, "quiet")
+
+    async def _sample_flooding_room(self) -> None:
+        if not self._flood.seconds_left:
+            await self._flooders.type_guesses(1, self._stopwatch, "flood")
+
+    async def _serve_miniapp(
+        self, miniapp: MiniApp, scope: Scope, receive: Receive, send: Send
+    ) -> None:
+        """Allow our page to frame the Mini App, and time your guesses there."""
+        received_s = time.monotonic()
+
+        async def send_framed(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                headers = MutableHeaders(scope=message)
+                if policy := headers.get("content-security-policy"):
+                    allowed = policy.replace("frame-ancestors", "frame-ancestors 'self'")
+                    headers["content-security-policy"] = allowed
+                if scope["path"].endswith("/page/guess") and message["status"] == 200:
+                    self._stopwatch.record("you", received_s)
+            await send(message)
+
+        await miniapp.app(scope, receive, send_framed)
 
     async def _show_state(self, _request: Request) -> Response:
-        chats = {}
-        for name, chat in self._chats.items():
-            shown = list_visible(chat)[-_SHOWN_MESSAGES:]
-            chats[name] = [(message.id, draw(message, self._you)) for message in shown]
+        shown = list_visible(self._chat)[-_SHOWN_MESSAGES:]
+        flood = self._flood
+        queue = await flood.read_queue()
         state = {
-            "chats": chats,
-            "now_s": time.time(),
-            "flood_left_s": self._flood.seconds_left,
-            "samples": [sample._asdict() for sample in self._flood.samples],
-            "latencies": list(self._friends.latencies),
+            "messages": [(message.id, draw(message, self._you)) for message in shown],
+            "is_playing": await self._is_playing(),
+            "now_s": time.monotonic(),
+            "waits": [wait._asdict() for wait in self._stopwatch.waits],
+            "flood": {
+                "left_s": flood.seconds_left,
+                "low_from_s": flood.low_from_s,
+                "low_until_s": flood.low_until_s,
+                "waiting": queue.waiting,
+                "oldest_s": queue.oldest_ms / 1_000,
+                "ceiling": queue.ceiling,
+            },
         }
         return JSONResponse(state)
 
@@ -102,32 +165,29 @@ class Demo:
             action = _Action.model_validate_json(await request.body())
         except ValidationError as error:
             return Response(str(error), 400)
-        chat = self._chats[action.chat]
         match action.verb:
             case "send":
-                await chat.send(self._you, action.text)
+                message = await self._chat.send(self._you, action.text)
+                self._stopwatch.time_message("you", message)
             case "press":
-                return JSONResponse(await self._press(chat, action))
-            case "start_flood":
-                await self._flood.start()
-            case "stop_flood":
-                self._flood.ends_s = 0
-            case "pause_scoring":
-                spawn(self._flood.pause_scoring())
+                return JSONResponse(await self._press(action))
+            case "flood":
+                self._flood.start()
         return JSONResponse({})
 
-    async def _press(self, chat: Chat, action: _Action) -> dict[str, str]:
-        """Return the ``toast``, the ``alert``, or the ``chat`` that the bot's link opens."""
-        if action.message not in chat.messages or not action.text:
+    async def _press(self, action: _Action) -> dict[str, str]:
+        """Return the ``toast``, the ``alert``, or the ``tab`` that a link to the daily opens."""
+        if action.text == link_daily(f"https://t.me/{self._telegram.bot.username}"):
+            return {"tab": "daily"}
+        message = self._chat.messages.get(action.message)
+        if message is None or not action.text or action.text.startswith("https:"):
             return {"toast": "This button works only in the real Telegram."}
-        press = await chat.press(self._you, chat.messages[action.message], data=action.text)
-        await asyncio.wait([press.answer], timeout=TOAST_TIMEOUT_S)
+        press = await self._chat.press(self._you, message, data=action.text)
+        self._stopwatch.time_press("you", press)
+        answer = await read_toast(press)
         if press.url:
-            await self._chats["private"].send(self._you, f"/start {TODAY}")
-            return {"chat": "private"}
-        if not press.answer.done():
-            return {}
-        return {"alert" if press.is_alert else "toast": press.answer.result()}
+            return {"tab": "daily"}
+        return {"alert" if press.is_alert else "toast": answer}
 
     async def _open_console(self, _request: Request) -> Response:
         grant = Grant(self._you.first_name, is_reader=False, expires_s=int(time.time()) + VALID_S)

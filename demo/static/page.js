@@ -1,20 +1,46 @@
-import { drawPlots } from "./plot.js";
+import { drawPlot } from "./plot.js";
 
 const POLL_MS = 250;
 const TOAST_MS = 3_000;
+const MIN_BACKLOG = 30; // fewer guesses are just on their way
+const MINI_APP_URLS = { app: "app/", daily: "app/?tgWebAppStartParam=today" };
 const $ = (selector) => document.querySelector(selector);
 const input = $("form input");
-let chat = "group";
+const list = $("#messages");
+const frame = $("iframe");
 let lastAction = Promise.resolve();
 
 // Sends actions one after the other, so that quick taps keep their order.
 function act(action) {
-  const body = JSON.stringify({ chat, ...action });
+  const body = JSON.stringify(action);
   const send = () => fetch("act", { method: "POST", headers: { "content-type": "application/json" }, body });
   const answer = lastAction.then(send).then((response) => response.json()).catch(() => ({}));
   if (!action.isSlow) lastAction = answer;
   return answer;
 }
+
+// --- Tabs
+
+function markTab(name) {
+  for (const tab of document.querySelectorAll("nav button")) tab.ariaPressed = tab.value === name;
+}
+
+function openTab(name) {
+  markTab(name);
+  $("#group").hidden = name !== "group";
+  frame.hidden = name === "group";
+  frame.contentWindow.location.replace(MINI_APP_URLS[name] ?? "about:blank");
+  scrollToEnd();
+}
+
+// The Mini App has its own links between the round and the daily.
+frame.addEventListener("load", () => {
+  if (frame.hidden) return;
+  markTab(frame.contentWindow.location.search ? "daily" : "app");
+  frame.focus({ preventScroll: true });
+});
+
+// --- The group
 
 function showToast(text) {
   const toast = document.createElement("p");
@@ -28,40 +54,42 @@ function showAlert(text) {
   $("dialog").show();
 }
 
-function switchChat(name) {
-  chat = name;
-  for (const tab of document.querySelectorAll("nav button")) {
-    tab.setAttribute("aria-pressed", tab.value === name);
-    $(`#${tab.value}`).hidden = tab.value !== name;
-  }
-  $(".toasts").replaceChildren();
-  scrollToEnd($(`#${name}`));
+function isAtEnd() {
+  return list.scrollHeight - list.scrollTop - list.clientHeight < 40;
 }
 
-function scrollToEnd(list) {
+function scrollToEnd() {
   list.scrollTop = list.scrollHeight;
+  $("#down").hidden = true;
 }
 
 // Changes only the parts that differ, so that a button stays in place while you press it.
-function drawMessages(list, messages) {
-  const wasAtEnd = list.scrollHeight - list.scrollTop - list.clientHeight < 40;
+function updateMessage(shown, fresh) {
+  if (!shown.firstChild.isEqualNode(fresh.firstChild)) shown.firstChild.replaceWith(fresh.firstChild.cloneNode(true));
+  if (!shown.isEqualNode(fresh)) shown.replaceWith(fresh);
+}
+
+function drawMessages(messages) {
+  const wasAtEnd = isAtEnd();
   const old = new Map([...list.children].map((element) => [Number(element.dataset.id), element]));
   for (const [id, html] of messages) {
     const fresh = document.createRange().createContextualFragment(html).firstChild;
-    const shown = old.get(id);
-    old.delete(id);
     fresh.dataset.id = id;
-    if (!shown) list.append(fresh);
-    else if (!shown.firstChild.isEqualNode(fresh.firstChild)) shown.firstChild.replaceWith(fresh.firstChild.cloneNode(true));
-    if (shown && !shown.isEqualNode(fresh)) shown.replaceWith(fresh);
+    if (old.has(id)) {
+      updateMessage(old.get(id), fresh);
+      old.delete(id);
+    } else {
+      list.append(fresh);
+      $("#down").hidden = false;
+    }
   }
   for (const deleted of old.values()) deleted.remove();
-  if (wasAtEnd) scrollToEnd(list);
+  if (wasAtEnd) scrollToEnd();
 }
 
 // Offers the emoji of the newest board, because few computers have an emoji keyboard.
 function drawEmojiKeyboard() {
-  const board = [...document.querySelectorAll(`#${chat} .buttons:has(.success)`)].at(-1);
+  const board = [...list.querySelectorAll(".buttons:has(.success)")].at(-1);
   const labels = [...(board?.querySelectorAll("button") ?? [])].map((button) => button.textContent);
   const emoji = labels.filter((label) => /^\p{Extended_Pictographic}\uFE0F?$/u.test(label));
   if ($("#emoji").textContent !== emoji.join("")) {
@@ -69,60 +97,94 @@ function drawEmojiKeyboard() {
   }
 }
 
-function draw(state) {
-  for (const [name, messages] of Object.entries(state.chats)) drawMessages($(`#${name}`), messages);
-  drawEmojiKeyboard();
-  drawPlots(state);
-  const leftS = Math.ceil(state.flood_left_s);
-  $("#flood").checked = leftS > 0;
-  $("#flood-left").textContent = leftS ? `${Math.floor(leftS / 60)}:${String(leftS % 60).padStart(2, "0")}` : "";
-  $("#pause").disabled = Boolean(state.samples.at(-1)?.is_scoring_paused);
-}
-
-async function poll() {
-  const before = lastAction;
-  await before;
-  const state = await fetch("state").then((response) => response.json()).catch(() => null);
-  $("#offline").hidden = state !== null;
-  if (state && before === lastAction) draw(state); // otherwise it may predate a click
-  setTimeout(poll, POLL_MS);
-}
-
 function sendMessage(text) {
   act({ verb: "send", text });
-  scrollToEnd($(`#${chat}`));
+  scrollToEnd();
 }
 
-function onButton(selector, handle) {
-  for (const container of document.querySelectorAll(selector)) {
-    container.addEventListener("click", (event) => {
-      const button = event.target.closest("button");
-      if (button) handle(button);
-    });
-  }
-}
-
-onButton("nav", (tab) => switchChat(tab.value));
-onButton("#shortcuts", (button) => sendMessage(button.textContent));
-onButton("#emoji", (button) => (input.value += button.textContent));
-onButton(".messages", async (button) => {
+async function pressButton(button) {
   const message = Number(button.closest("section").dataset.id);
   const isSlow = button.classList.contains("success"); // a guess waits while scoring is paused
   const answer = await act({ verb: "press", message, text: button.value, isSlow });
-  if (answer.chat) switchChat(answer.chat);
+  if (answer.tab) openTab(answer.tab);
   else if (answer.alert) showAlert(answer.alert);
   else if (answer.toast) showToast(answer.toast);
-});
+}
+
+// --- The flood
+
+function drawFigure(section, waits, note) {
+  section.querySelector("p").textContent = note;
+  if (waits.length === 0) return;
+  const seconds = waits.at(-1).duration_s;
+  const decimals = seconds < 1 ? 2 : 1;
+  section.querySelector("strong").textContent = `${seconds.toFixed(decimals)} s`;
+}
+
+function describeQuietRoom({ is_playing: isPlaying, flood }) {
+  if (!isPlaying) return "No round is on, so a similar room stands in.";
+  if (flood.left_s) return "Rooms take turns, so you skip their line.";
+  return "Make a guess to see it in the plot.";
+}
+
+function describeFloodingRoom({ waiting, ceiling, left_s: leftS }) {
+  if (waiting >= MIN_BACKLOG) return `${waiting.toLocaleString("en")} guesses wait. Its ceiling is ${ceiling}.`;
+  return leftS ? `It keeps up. Its ceiling is ${ceiling}.` : "It is quiet now.";
+}
+
+function labelFloodButton({ left_s: leftS, low_from_s: lowFromS }) {
+  if (leftS) return `Flooding: ${Math.ceil(leftS)} s`;
+  return lowFromS ? "Flood it again" : "Flood it";
+}
+
+function drawFlood(state) {
+  const { waits, flood } = state;
+  // Few of a backlog's guesses are timed, so its oldest guess gives the current figure.
+  if (flood.waiting >= MIN_BACKLOG) waits.push({ sender: "flood", scored_s: state.now_s, duration_s: flood.oldest_s });
+  drawFigure($("#quiet-room"), waits.filter((wait) => wait.sender !== "flood"), describeQuietRoom(state));
+  drawFigure($("#flooding-room"), waits.filter((wait) => wait.sender === "flood"), describeFloodingRoom(flood));
+  drawPlot($("svg"), state);
+  $("#flood").textContent = labelFloodButton(flood);
+  $("#flood").ariaDisabled = flood.left_s > 0;
+}
+
+// --- Start
+
+async function poll() {
+  const state = await fetch("state").then((response) => response.json()).catch(() => null);
+  $("#offline").hidden = state !== null;
+  if (state) {
+    drawMessages(state.messages);
+    drawEmojiKeyboard();
+    drawFlood(state);
+  }
+  setTimeout(poll, POLL_MS);
+}
+
+function onButton(selector, handle) {
+  $(selector).addEventListener("click", (event) => {
+    const button = event.target.closest("button");
+    if (button) handle(button);
+  });
+}
+
+onButton("nav", (tab) => openTab(tab.value));
+onButton("#commands", (button) => sendMessage(button.textContent));
+onButton("#emoji", (button) => (input.value += button.textContent));
+onButton("#messages", pressButton);
 onButton("dialog", () => $("dialog").close());
-$("#show-emoji").addEventListener("click", () => {
-  $("#emoji").hidden = !$("#emoji").hidden;
-  scrollToEnd($(`#${chat}`));
+onButton("#down", scrollToEnd);
+onButton("#flood", () => act({ verb: "flood" }));
+onButton("#open-drawer", () => {
+  $("#drawer").hidden = !$("#drawer").hidden;
+  scrollToEnd();
+});
+list.addEventListener("scroll", () => {
+  if (isAtEnd()) $("#down").hidden = true;
 });
 $("form").addEventListener("submit", (event) => {
   event.preventDefault();
   if (input.value.trim()) sendMessage(input.value.trim());
   input.value = "";
 });
-$("#flood").addEventListener("change", (event) => act({ verb: event.target.checked ? "start_flood" : "stop_flood" }));
-$("#pause").addEventListener("click", () => act({ verb: "pause_scoring" }));
 poll();

@@ -1,4 +1,4 @@
-"""Runs ``python -m demo`` in a new process."""
+"""Runs ``python -m demo`` in a new process, and operates its page."""
 
 from __future__ import annotations
 
@@ -7,14 +7,16 @@ import os
 import re
 import signal
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final
 
 import psutil
+from playwright.async_api import Page, ViewportSize
 
 ROOT: Final = Path(__file__).parents[2]
+LAPTOP: Final = ViewportSize(width=1_366, height=650)
 _SSH: Final = {"SSH_CONNECTION": "192.0.2.1 50000 192.0.2.2 2222"}
 
 
@@ -44,3 +46,20 @@ async def run_demo(home: Path) -> AsyncIterator[str]:
     assert demo.returncode == 0
     assert [child for child in children if child.is_running()] == []
     assert os.listdir(home) == [".env"]  # noqa: PTH208 - ``Path`` methods must not block the loop
+
+
+async def send(page: Page, text: str) -> None:
+    await page.get_by_role("textbox", name="Message").fill(text)
+    await page.get_by_role("button", name="Send", exact=True).click()
+
+
+async def press(page: Page, label: str) -> None:
+    """Press the newest button with this label in the group."""
+    await page.get_by_role("log").get_by_role("button", name=label).last.click()
+
+
+async def guess_in_miniapp(page: Page, guess: Iterable[str]) -> None:
+    miniapp = page.frame_locator("iframe")
+    for emoji in guess:
+        await miniapp.locator("#keyboard button", has_text=emoji).click()
+    await miniapp.locator("#guess").click()

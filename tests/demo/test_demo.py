@@ -4,81 +4,130 @@ from __future__ import annotations
 
 import re
 import sqlite3
+from collections.abc import AsyncIterator
 from contextlib import closing
 from pathlib import Path
 from typing import Final
 
+import pytest
 from playwright.async_api import Page, expect
 
 from engine.game.themes import THEMES
 from testbed.browser import open_browser
-from tests.demo.running import run_demo
+from testbed.waiting import wait_until
+from tests.bot.web.miniapp.axe import check_with_axe
+from tests.demo.running import LAPTOP, guess_in_miniapp, press, run_demo, send
 
 _KEEP_TOASTS: Final = """() => {
     const schedule = setTimeout;
     window.setTimeout = (callback, ms) => ms < 3000 && schedule(callback, ms);
 }"""
 """On a busy machine, a toast could vanish before the next one appears."""
+_READ_OVERFLOW: Final = """() => {
+    const { scrollWidth, scrollHeight } = document.documentElement;
+    return [scrollWidth - innerWidth, scrollHeight - innerHeight];
+}"""
+
+
+@pytest.fixture
+async def page(tmp_path: Path) -> AsyncIterator[Page]:
+    async with run_demo(tmp_path) as url, open_browser() as browser:
+        page = await browser.new_page(viewport=LAPTOP)
+        await page.goto(url)
+        await expect(page.get_by_role("log")).to_contain_text("Welcome")
+        yield page
 
 
 def read_secret(home: Path) -> tuple[str, ...]:
-    """Return the code of the friends' first round."""
+    """Return the code of the visitor's first round."""
     (file,) = home.glob("*/.data/telegram/codemojex.sqlite")
     with closing(sqlite3.connect(file)) as database:
         (codes,) = database.execute("SELECT secret FROM rounds WHERE size = 'easy'").fetchone()
     return next(iter(THEMES.values())).emoji_of(codes.split())
 
 
-async def send(page: Page, text: str) -> None:
-    await page.get_by_label("Message").fill(text)
-    await page.get_by_role("button", name="Send", exact=True).click()
+async def test_visitor_plays_a_round_in_the_chat_and_the_mini_app_and_then_the_daily(
+    page: Page, tmp_path: Path
+) -> None:
+    chat = page.get_by_role("log")
+    miniapp = page.frame_locator("iframe")
+    await expect(chat).not_to_contain_text("Round 1")
+    await press(page, "Play")
+    await expect(chat).to_contain_text("Round 1")
+    await check_with_axe(page)
+    assert await page.evaluate(_READ_OVERFLOW) == [0, 0]
+
+    await press(page, "The rules")
+    alert = page.get_by_role("dialog")
+    await expect(alert).to_contain_text("Find 4 of")
+    await alert.get_by_role("button", name="OK").click()
+    await expect(alert).to_be_hidden()
+
+    await send(page, "/pause")
+    await expect(chat).to_contain_text("Alex\u2069 paused")
+    await chat.evaluate("list => list.scrollTo(0, 0)")
+    await page.request.post(f"{page.url}act", data={"verb": "send", "text": "/resume"})
+    resumed = chat.get_by_text("resumed")
+    await expect(resumed).to_be_attached()
+    await expect(resumed).not_to_be_in_viewport()
+    down = page.get_by_role("button", name="Go to the newest message")
+    await down.click()
+    await expect(chat.locator("section").last).to_be_in_viewport()
+    await expect(down).to_be_hidden()
+
+    secret = read_secret(tmp_path)
+    await send(page, "Watch this")
+    await send(page, secret[0] * len(secret))
+    await expect(chat.locator("section:has(.huge) ~ .buttons")).to_contain_text("Alex")
+    await expect(page.locator("circle.you")).to_have_count(1)
+    await page.get_by_role("button", name="Mini App").click()
+    await expect(miniapp.locator(".row", has_text="You")).to_have_count(1)
+    await guess_in_miniapp(page, secret[::-1])
+    await expect(page.locator("circle.you")).to_have_count(2)
+
+    await page.get_by_role("button", name="Group").click()
+    await page.evaluate(_KEEP_TOASTS)
+    toasts = page.locator(".toasts p")
+    for emoji in secret:
+        await press(page, emoji)
+        await expect(toasts.last).to_contain_text(emoji)
+    await press(page, "Guess")
+    await expect(chat).to_contain_text("Alex\u2069 cracked it")
+    await press(page, "Today's code")
+    await expect(miniapp.locator("#keyboard button")).to_have_count(10)
+    await expect(page.get_by_role("button", name="Daily", pressed=True)).to_be_visible()
+
+    await page.set_viewport_size({"width": 320, "height": 568})
+    sideways, _ = await page.evaluate(_READ_OVERFLOW)
+    assert sideways == 0
 
 
-async def press(page: Page, label: str) -> None:
-    await page.get_by_role("log").get_by_role("button", name=label).last.click()
+async def test_one_button_makes_the_flooding_room_wait_until_its_ceiling_is_back(
+    page: Page,
+) -> None:
+    async def read_wait_s(room: str) -> float:
+        figure = page.locator(f"#{room}-room strong")
+        await expect(figure).to_have_text(re.compile(r"^[\d.]+ s$"))
+        text = await figure.inner_text()
+        return float(text.removesuffix(" s"))
 
+    async def is_only_the_flood_slow() -> bool:
+        flooding_s = await read_wait_s("flooding")
+        quiet_s = await read_wait_s("quiet")
+        return flooding_s > max(3, 3 * quiet_s)
 
-async def test_stranger_plays_a_round_pauses_it_and_floods_another_room(tmp_path: Path) -> None:
-    async with run_demo(tmp_path) as url, open_browser() as browser:
-        page = await browser.new_page()
-        await page.goto(url)
-        chat = page.get_by_role("log")
-        await expect(page.locator("header")).to_contain_text("simulated")
-        await expect(chat).to_contain_text("Round 1")
-        await send(page, "/pause")
-        await expect(chat).to_contain_text("Alex\u2069 paused")
-        await press(page, "Resume")
-        await expect(chat).to_contain_text("resumed")
+    flooding = page.locator("#flooding-room")
+    await expect(flooding).to_contain_text("quiet now")
+    await page.get_by_role("button", name="Flood it").click()
+    await expect(flooding).to_contain_text("guesses wait. Its ceiling is 1.")
+    await expect(page.locator("#quiet-room")).to_contain_text("a similar room stands in")
+    await press(page, "Play")
+    await expect(page.locator("#quiet-room")).to_contain_text("Rooms take turns")
+    await wait_until(is_only_the_flood_slow, "only the flooding room waits", poll_ms=250)
+    await expect(flooding).to_contain_text(re.compile("ceiling is 96|quiet now"))
 
-        await page.get_by_role("switch", name="Flood another room").click()
-        await page.get_by_role("button", name="Pause all scoring").click()
-        await expect(page.locator("#waiting")).to_contain_text("scoring paused")
-        axis_of_backlog = re.compile(r"400|600|,000")
-        await expect(page.locator("#waiting")).to_contain_text(axis_of_backlog)
-        await expect(page.locator("#latency circle").nth(1)).to_be_visible()
-        await page.get_by_role("switch", name="Flood another room").click()
-
-        await press(page, "The rules")
-        alert = page.get_by_role("dialog")
-        await expect(alert).to_contain_text("Find 4 of")
-        await alert.get_by_role("button", name="OK").click()
-        await expect(alert).to_be_hidden()
-
-        secret = read_secret(tmp_path)
-        await send(page, "Watch this")
-        await send(page, secret[0] * len(secret))
-        await expect(chat.locator("section:has(.huge) ~ .buttons")).to_contain_text("Alex")
-        await expect(chat.get_by_role("button", name="Guess")).to_have_count(1)
-
-        await page.evaluate(_KEEP_TOASTS)
-        toasts = page.locator(".toasts p")
-        for emoji in secret:
-            await press(page, emoji)
-            await expect(toasts.last).to_contain_text(emoji)
-        await expect(toasts.nth(-len(secret))).to_contain_text(secret[0])
-        await press(page, "Guess")
-        await expect(chat).to_contain_text("Alex\u2069 cracked it")
-        await press(page, "Today's code")
-        await expect(page.get_by_role("log", name="Private chat")).to_contain_text("6 guesses")
-        await page.goto(f"{url}console")
-        await expect(page.get_by_role("link", name="Flooders")).to_be_visible()
+    await page.goto(f"{page.url}console")
+    await page.get_by_role("link", name="Flooders").click()
+    plot = page.locator(".tile", has_text="Waiting guesses").locator("polyline")
+    points = await plot.get_attribute("points")
+    assert len(str(points).split()) > 4  # sampled before the page was open
