@@ -4,9 +4,8 @@ import asyncio
 import time
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import partial
-from operator import attrgetter
 from typing import Final, NamedTuple
 
 from engine.game.model import Room
@@ -41,9 +40,13 @@ class _Sample:
     """``backlogs`` has the groups of both guesses and updates, whose IDs differ in their brand."""
 
     taken_s: float
-    totals: Figures
-    backlogs: dict[str, _Backlog]
     scored: Counter[str]
+    waiting_guesses: int = 0
+    waiting_updates: int = 0
+    waiting_messages: int = 0
+    dead: int = 0
+    oldest_ms: int = 0
+    backlogs: dict[str, _Backlog] = field(default_factory=dict)
 
 
 class Trends:
@@ -57,24 +60,35 @@ class Trends:
         await repeat(self.take_sample, _SAMPLE_S, stop)
 
     async def take_sample(self) -> None:
+        processes = await self._services.read_processes()
+        sample = _Sample(time.monotonic(), processes.scored)
+        if await self._has_jobs():
+            sample = await self._add_queues(sample)
+        self._samples.append(sample)
+
+    async def _has_jobs(self) -> bool:
+        """Spare an idle bot the statistics, which take 30 commands and some writes."""
         services = self._services
-        guesses = await backlogs.read_guess_stats(services, _SAMPLED_GROUPS)
-        updates = await backlogs.read_update_stats(services, _SAMPLED_GROUPS)
-        messages = await services.messages.stats(0)
-        processes = await services.read_processes()
-        totals: Figures = {
-            "waiting_guesses": guesses.waiting,
-            "waiting_updates": updates.waiting,
-            "oldest_ms": max(backlogs.find_oldest_ms(guesses), backlogs.find_oldest_ms(updates)),
-            "scored": processes.scored.total(),
-            "waiting_messages": messages.waiting,
-            "dead": guesses.dead,
-        }
-        by_group = _index_backlogs([*guesses.deepest, *updates.deepest])
-        self._samples.append(_Sample(time.monotonic(), totals, by_group, processes.scored))
+        queues = (services.updates, services.guesses, services.messages)
+        counts = [await queue.count_jobs() for queue in queues]
+        return any(counts)
+
+    async def _add_queues(self, sample: _Sample) -> _Sample:
+        guesses = await backlogs.read_guess_stats(self._services, _SAMPLED_GROUPS)
+        updates = await backlogs.read_update_stats(self._services, _SAMPLED_GROUPS)
+        messages = await self._services.messages.stats(0)
+        return replace(
+            sample,
+            waiting_guesses=guesses.waiting,
+            waiting_updates=updates.waiting,
+            waiting_messages=messages.waiting,
+            dead=guesses.dead,
+            oldest_ms=max(backlogs.find_oldest_ms(guesses), backlogs.find_oldest_ms(updates)),
+            backlogs=_index_backlogs([*guesses.deepest, *updates.deepest]),
+        )
 
     def list_totals(self) -> dict[str, list[Point]]:
-        return self._list_points(attrgetter("totals"))
+        return self._list_points(_pick_totals)
 
     def list_room_figures(self, room: Room) -> dict[str, list[Point]]:
         return self._list_points(partial(_pick_room_figures, room))
@@ -93,6 +107,17 @@ def _index_backlogs(groups: Iterable[GroupStats]) -> dict[str, _Backlog]:
     return {group.id: _Backlog(group.waiting, group.in_flight, group.oldest_ms) for group in groups}
 
 
+def _pick_totals(sample: _Sample) -> Figures:
+    return {
+        "waiting_guesses": sample.waiting_guesses,
+        "waiting_updates": sample.waiting_updates,
+        "waiting_messages": sample.waiting_messages,
+        "dead": sample.dead,
+        "oldest_ms": sample.oldest_ms,
+        "scored": sample.scored.total(),
+    }
+
+
 def _pick_room_figures(room: Room, sample: _Sample) -> Figures:
     guesses = sample.backlogs.get(room.id, _Backlog())
     updates = sample.backlogs.get(group_of_chat(room.chat_ref), _Backlog())
@@ -105,5 +130,5 @@ def _pick_room_figures(room: Room, sample: _Sample) -> Figures:
         "oldest_update_ms": max(updates.oldest_ms, urgent.oldest_ms),
         "updates_in_flight": updates.in_flight + urgent.in_flight,
         "scored": sample.scored[room.id],
-        "share": sample.scored[room.id] / max(1, sample.totals["scored"]),
+        "share": sample.scored[room.id] / max(1, sample.scored.total()),
     }
