@@ -22,6 +22,7 @@ from engine.lanes.server import reset_pools
 from engine.retries import is_set_within, log_outage
 from engine.service.core.context import Services
 from engine.service.core.errors import describe_error, is_server_error
+from engine.service.core.tasks import cancel_on_stop
 from engine.service.play.miniapp_views import RoomView, add_own_guesses, read_room_view
 
 _MIN_INTERVAL_S: Final = 0.25
@@ -133,7 +134,7 @@ class RoomFeed:
         """Listen until ``stop``. Then end all streams, so that the server can end."""
         while not stop.is_set():
             try:
-                await self._listen(stop)
+                await cancel_on_stop(self._listen(stop), stop)
             except Exception as error:
                 if not is_server_error(error):
                     raise
@@ -152,7 +153,7 @@ class RoomFeed:
                 for reader in room.readers:
                     reader.may_have_departed = True
             heard_at = time.monotonic()
-            while not stop.is_set():
+            while not stop.is_set():  # redis-py can swallow a cancellation before Python 3.12
                 message = await channel.get_message(timeout=0.5)
                 silence_s = time.monotonic() - heard_at
                 if message is not None:
