@@ -1,4 +1,4 @@
-"""The upgrade of the languages, departures, wins and Redis keys of version 0.1."""
+"""The upgrade of the languages and wins of version 0.1."""
 
 from __future__ import annotations
 
@@ -7,21 +7,12 @@ from sqlalchemy import text
 
 from bot.runtime.startup import open_services
 from bot.settings import load_settings
-from engine import redis_keys
-from engine.ids import ChatId, PlayerId, RoomId
-from engine.service.admin.bans import read_departure_ms
+from engine.ids import PlayerId, RoomId
 from engine.service.admin.languages import read_chosen_languages
 from engine.store.database import Database
 from engine.store.records import read_wins
-from migrations.redis_data import upgrade_redis_data
 from migrations.run import _config, open_transaction
 
-_GROUP = ChatId("CHT00000000003")
-_MOVED_KEYS = {
-    "{codemojex}:board:-1001:0": redis_keys.newest_board(-1001, 0),
-    "{codemojex}:comments:-1001:0": redis_keys.commented_post(-1001, 0),
-    "{codemojex}:played:c0de": redis_keys.deleted_daily("c0de"),
-}
 _OLD_DATA = """
 INSERT INTO chats (id, chat_ref, is_private, title, is_unreachable, language) VALUES
     ('CHT00000000001', 1, true, '', false, 'en'),
@@ -46,20 +37,6 @@ async def test_data_that_players_would_miss_survives(redis_url: str, database_ur
 
     settings = load_settings()
     async with open_services(settings, redis_url, database_url, is_migrating=True) as services:
-        redis = services.redis
-        old_keys = ("{codemojex}:languages", "{codemojex}:departures:2", "{codemojex}:newest:2:0")
-        await redis.hset(old_keys[0], "1", "ru")
-        await redis.zadd(old_keys[1], {_GROUP: 5_000, "CHT000000Gone0": 6_000})
-        await redis.zadd(old_keys[2], {"40": 40})
-        for old_key in _MOVED_KEYS:
-            await redis.set(old_key, 41, ex=3_600)
-        await upgrade_redis_data(redis, services.database)
         assert await read_chosen_languages(services, [1, 2]) == ["ru", None]
-        assert await read_departure_ms(services, _GROUP, 2) == 5_000
-        assert not await redis.exists(*old_keys, *_MOVED_KEYS)
-        for new_key in _MOVED_KEYS.values():
-            assert await redis.get(new_key) == b"41"
-            assert 0 < await redis.ttl(new_key) <= 3_600
-        assert await redis.exists(redis_keys.NODE_COUNTER), "global keys stay"
         async with services.database.reading() as sql:
             assert await read_wins(sql, RoomId("ROM00000000003"), PlayerId("PLR00000000001")) == 7
