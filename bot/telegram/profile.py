@@ -63,8 +63,7 @@ class BotProfile:
             scope = BotCommandScope(scope_type)
             menu = _build_menu(scope_type, language)
             published = await self._bot.get_my_commands(scope, language_code)
-            # ``BotCommand.__eq__`` would miss options that an earlier version has published.
-            if [each.to_dict() for each in published] != [each.to_dict() for each in menu]:
+            if list(published) != menu:
                 await self._bot.set_my_commands(menu, scope, language_code)
 
     async def _get_description(self, language_code: str) -> str:

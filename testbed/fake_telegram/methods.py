@@ -36,7 +36,6 @@ _AS_JSON: Final = frozenset(
         "reply_parameters",
         "result",
         "scope",
-        "supports_guest_queries",
     }
 )
 """Form parameters that are JSON-encoded."""
@@ -114,7 +113,6 @@ class Methods:
             **self._telegram.bot.to_dict(),
             "can_join_groups": True,
             "can_read_all_group_messages": self._telegram.reads_all,
-            "supports_guest_queries": self._telegram.supports_guests,
             "supports_inline_queries": False,
             "has_main_web_app": self._telegram.has_mini_app,
         }
@@ -177,9 +175,6 @@ class Methods:
         """Change the settings that are named, and leave the others."""
         telegram = self._telegram
         telegram.reads_all = parameters.pop("can_read_all_group_messages", telegram.reads_all)
-        telegram.supports_guests = parameters.pop(
-            "supports_guest_queries", telegram.supports_guests
-        )
         if parameters:
             raise self._problem(f"settings that the fake doesn't know: {parameters}", "BAD_SETTING")
         return True

@@ -39,7 +39,6 @@ class FakeTelegram:
         url, token: the bot's connection settings.
         bot: the bot's account.
         is_old: emulate a Bot API server that doesn't know ``setMySettings``.
-        supports_guests: the bot's switch for guest mode, which has no effect here.
         has_mini_app: whether a Mini App is registered with @BotFather.
         faults: pending faults. Append to inject one.
         problems: the bot's violations of Telegram's rules, one line each.
@@ -65,7 +64,6 @@ class FakeTelegram:
         self.bot = User(4242, "Codemojex", username="codemojex_bot", is_bot=True)
         self.reads_all = reads_all
         self.is_old = False
-        self.supports_guests = False
         self.has_mini_app = False
         self.webhook_timeout_ms = webhook_timeout_ms
         self.webhook_backoffs_s: Sequence[float] = FAST_BACKOFFS_S

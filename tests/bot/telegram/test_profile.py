@@ -31,15 +31,6 @@ async def test_profile_is_published_only_when_it_changed(
     telegram.assert_clean()
 
 
-async def test_ephemeral_commands_of_an_earlier_version_become_ordinary(
-    telegram: FakeTelegram, profile: BotProfile
-) -> None:
-    await profile.publish()
-    telegram.commands["default"][0]["is_ephemeral"] = True
-    await profile.publish()
-    assert "is_ephemeral" not in telegram.commands["default"][0]
-
-
 async def test_descriptions_of_the_owner_stay(telegram: FakeTelegram, profile: BotProfile) -> None:
     texts = telegram.descriptions
     texts["short_description", "es"] = "Mío"

@@ -48,15 +48,6 @@ async def test_older_server_causes_no_warning_if_privacy_mode_is_already_off(
     assert not telegram.calls["setMySettings", 404]
 
 
-async def test_guest_mode_of_an_earlier_version_is_switched_off(
-    telegram: FakeTelegram, run_bot: RunBot
-) -> None:
-    telegram.supports_guests = True
-    async with run_bot():
-        await wait_until(lambda: telegram.calls["setMySettings", 200], "the bot has started")
-    assert not telegram.supports_guests
-
-
 async def test_profile_and_leaderboard_are_answered_in_the_chat(
     telegram: FakeTelegram, run_bot: RunBot, group: Chat, ana: User
 ) -> None:

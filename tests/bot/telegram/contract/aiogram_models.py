@@ -29,7 +29,6 @@ class SetMySettings(TelegramMethod[bool]):
     __api_method__ = "setMySettings"
 
     can_read_all_group_messages: bool | None = None
-    supports_guest_queries: bool | None = None
 
 
 _MISSING_IN_AIOGRAM: Final = [SetMySettings]
