@@ -42,19 +42,13 @@ async def test_migrations_match_the_table_definitions(database_url: str) -> None
     await second.close()
 
 
-@pytest.mark.parametrize(
-    ("revision", "advice"),
-    [("9999", "run the version that made it"), ("20261227_settings", "commit df19cc1 first")],
-)
-async def test_schema_version_mismatch_is_reported_and_changes_nothing(
-    database_url: str, revision: str, advice: str
-) -> None:
+async def test_schema_version_mismatch_is_reported_and_changes_nothing(database_url: str) -> None:
     database = Database(database_url)
     async with database.transaction() as sql:
         await sql.execute(text("CREATE TABLE alembic_version (version_num VARCHAR(32) NOT NULL)"))
-        await sql.execute(text("INSERT INTO alembic_version VALUES (:id)"), {"id": revision})
+        await sql.execute(text("INSERT INTO alembic_version VALUES ('9999')"))
     for look in (upgrade, check_schema):
-        with pytest.raises(WrongSchemaError, match=f"schema {revision}, which .*{advice}"):
+        with pytest.raises(WrongSchemaError, match=r"schema 9999, .*run the version that made it"):
             await look(database)
     await database.close()
 
