@@ -35,7 +35,8 @@ def render_board(
     foot = [*_list_latest(translator, board, latest, heading), *summary]
     free_lines = _LINES - len(head) - len(foot)
     clues = _list_clues(translator, board, latest, free_lines)
-    tips = _list_tips(translator, board)[: max(free_lines - len(clues), 0)]
+    spare_lines = max(free_lines - len(clues), 0)
+    tips = _list_tips(translator, board)[:spare_lines]
     lines = [*head, *tips, *clues, *foot]
     if board.pause is not None:  # nobody taps now, so the buttons may move
         lines.append(settings_menu.render_pause(translator, board.pause))
@@ -80,12 +81,14 @@ def _list_clues(
     if len(latest) == 1:  # the round's only guess needs no second line
         return ruled_out
     marked = board.marked.emoji if board.marked else None
-    required = {*board.best[:1], *(guess for guess in board.best if guess.emoji == marked)}
+    required = {guess for guess in board.best if guess.emoji == marked}
+    required.update(board.best[:1])
     spare_lines = free_lines - len(required) - len(ruled_out)
     marks = _list_marks(translator, board, has_room=spare_lines > 1)
+    spare_lines = max(spare_lines - len(marks), 0)
     listed = {guess.emoji for guess in (*required, *latest)}
-    others = [guess for guess in board.best if guess.emoji not in listed]
-    shown = required.union(others[: max(spare_lines - len(marks), 0)])
+    next_best = [guess for guess in board.best if guess.emoji not in listed]
+    shown = required.union(next_best[:spare_lines])
     lines = []
     for guess in board.best:
         if guess in shown:
