@@ -8,6 +8,7 @@ import json
 from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from enum import StrEnum, auto
 from typing import Any, Final
 
 from engine import ids, redis_keys
@@ -18,13 +19,35 @@ BEAT_S: Final = 5
 _MINUTE_MS: Final = 60_000
 _BEATS_PER_MINUTE: Final = 12
 _REJECTION_MINUTES: Final = 10
-_EVENT_MINUTES: Final = {"postponed": 2, "failed": 60}
-"""How long an update with this outcome stays recent. Other events stay recent for a minute."""
 _WRITE_IF_FULL: Final = """#!lua flags=allow-oom
 local command = ARGV[1]
 local key = KEYS[1]
 return redis.call(command, key, unpack(ARGV, 2))
 """
+
+
+class ProcessEvent(StrEnum):
+    """Something that a process has done recently. Processes of other versions read the values."""
+
+    START = auto()
+    POLLING = auto()
+    """It has polled Telegram."""
+    WEBHOOK = auto()
+    """It serves the webhook."""
+    UNDELIVERED = auto()
+    """Telegram can't deliver updates to its webhook."""
+    UPDATES = auto()
+    """It has asked the queue for updates. The next two are the same for guesses and messages."""
+    SCORING = auto()
+    DELIVERY = auto()
+    POSTPONED = auto()
+    """It has left updates at Telegram."""
+    FAILED = auto()
+    """It has skipped an update because of a bug."""
+
+
+_EVENT_MINUTES: Final = {ProcessEvent.POSTPONED: 2, ProcessEvent.FAILED: 60}
+"""How long an update with this outcome stays recent. Other events stay recent for a minute."""
 
 
 @dataclass(slots=True)
@@ -54,7 +77,7 @@ class Heartbeat:
 
     def __init__(self, redis: RedisClient, metrics: Metrics, roles: str) -> None:
         self.record = Record(roles.split())
-        self.list_events: Callable[[], list[str]] = list
+        self.list_events: Callable[[], list[ProcessEvent]] | None = None
         self._redis = redis
         self._metrics = metrics
         self._scored_by_beat: deque[Counter[str]] = deque(maxlen=_BEATS_PER_MINUTE)
@@ -69,7 +92,7 @@ class Heartbeat:
             RuntimeError: all node numbers are leased.
         """
         if self.record.roles:
-            self.record.events["start"] = now_ms + _MINUTE_MS
+            self.record.events[ProcessEvent.START] = now_ms + _MINUTE_MS
         for _ in range(ids.NODES):
             count = await write_even_if_full(self._redis, "INCR", redis_keys.NODE_COUNTER)
             node = int(count) % ids.NODES
@@ -97,7 +120,9 @@ class Heartbeat:
         return bool(await write_even_if_full(self._redis, "SET", key, text, "PX", ttl_ms, *options))
 
     def _add_events(self, now_ms: int) -> None:
-        events = self.list_events()
+        events = []
+        if self.list_events is not None:
+            events = self.list_events()
         for outcome in _EVENT_MINUTES:
             count = self._metrics.count_updates(outcome)
             if count > self._reported_updates[outcome]:

@@ -35,7 +35,7 @@ async def serve_console(services: Services) -> AsyncIterator[str]:
     """Serve the console as if behind a proxy that strips ``/game``. Yield its URL."""
     stop = asyncio.Event()
     console = Console(services, SETTINGS, stop)
-    app = build_app(Health(services, None, dict), console=console)
+    app = build_app(Health(services), console=console)
 
     async def remove_path(scope: Scope, receive: Receive, send: Send) -> None:
         if scope["path"].startswith("/game/"):
