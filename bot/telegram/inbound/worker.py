@@ -18,6 +18,7 @@ from cachetools import TTLCache
 from bot.telegram.admins import ChatAdmins
 from bot.telegram.inbound.envelopes import Envelope, Kind, read_envelope
 from bot.telegram.inbound.handlers import UpdateProcessor
+from bot.telegram.inbound.pacer import StartPacer, WaitForTurn
 from engine.lanes import Job, PartitionWorkers, Submission, WorkerOptions
 from engine.service.core import errors, requests, updates
 from engine.service.core.context import Services
@@ -26,11 +27,6 @@ from engine.service.core.metrics import Rejection
 _OPTIONS: Final = WorkerOptions(
     batch=100, concurrency=200, lease_ms=4_000, grace_ms=1_000, one_group=True
 )
-_ITERATIONS_PER_UPDATE: Final = 4
-"""Iterations of the event loop between two starts. On an idle loop they take microseconds.
-
-This keeps each iteration short in a flood: a quiet room's guess needs dozens until its answer.
-"""
 
 
 def build_job(envelope: Envelope) -> Submission:
@@ -60,7 +56,7 @@ class UpdateWorker(PartitionWorkers):
         self._services = services
         self._processor = processor
         self._admins = admins
-        self._turn = asyncio.Lock()
+        self._pacer = StartPacer()
         self._handled = TTLCache[str, None](10_000, ttl=600)
         """Job IDs of the latest updates, so that a retried batch doesn't repeat them."""
 
@@ -96,20 +92,18 @@ class UpdateWorker(PartitionWorkers):
     async def _handle_chat(self, envelopes: Sequence[Envelope]) -> None:
         """Handle a chat's updates in order. Adjacent presses of different players run together."""
         weight = math.ceil(len(envelopes) / _OPTIONS.batch)  # a claim grows with the weight
-        chat_turns = asyncio.Semaphore(weight)
+        wait_for_turn = self._pacer.add_chat(weight)
         for sequences in _split_into_steps(envelopes):
-            handling = [self._handle_in_order(each, chat_turns) for each in sequences]
+            handling = [self._handle_in_order(each, wait_for_turn) for each in sequences]
             for error in await asyncio.gather(*handling, return_exceptions=True):
                 if error is not None:
                     raise error
 
     async def _handle_in_order(
-        self, envelopes: Sequence[Envelope], chat_turns: asyncio.Semaphore
+        self, envelopes: Sequence[Envelope], wait_for_turn: WaitForTurn
     ) -> None:
         for envelope in envelopes:
-            async with chat_turns, self._turn:  # updates start one at a time, and chats take turns
-                for _ in range(_ITERATIONS_PER_UPDATE):
-                    await asyncio.sleep(0)
+            await wait_for_turn()
             await self._handle_once(envelope)
 
     async def _handle_once(self, envelope: Envelope) -> None:
