@@ -1,4 +1,9 @@
-"""Pauses by chat admins. ``rooms`` and ``chats`` store them in columns of the same names."""
+"""Pauses by chat admins. ``rooms`` and ``chats`` store them in columns of the same names.
+
+A pause ends in two steps. First it is lifted, which clears ``paused_by_chat``. Once its queue is
+resumed, ``forget_end`` clears ``pause_ends_ms``. In between the pause is still due, so a worker
+finishes the job if a process dies.
+"""
 
 from typing import Any, Final, NamedTuple
 
@@ -9,6 +14,8 @@ from engine.ids import ChatId, RoomId
 from engine.store.statements import Connection
 from engine.store.tables import chats, rooms
 
+_DUE_AT_ONCE: Final = 0
+"""The ``pause_ends_ms`` of a pause that was lifted early. It is always in the past."""
 _NOW: Final = sa.bindparam("now_ms", type_=rooms.c.pause_ends_ms.type)
 _SELECT_DUE: Final = sa.union_all(
     sa.select(rooms.c.chat, rooms.c.id).where(rooms.c.pause_ends_ms <= _NOW),
@@ -43,9 +50,11 @@ async def save(sql: Connection, scope: PauseScope, pause: Pause) -> None:
 
 
 async def delete(sql: Connection, scope: PauseScope) -> None:
-    """Lift a pause and leave it due, so that workers resume the queue if this process dies."""
+    """Lift a pause before its end, and make it due."""
     is_paused = scope.table.c.paused_by_chat
-    await _update(sql, scope, is_paused, paused_by_chat=False, paused_by=None, pause_ends_ms=0)
+    await _update(
+        sql, scope, is_paused, paused_by_chat=False, paused_by=None, pause_ends_ms=_DUE_AT_ONCE
+    )
 
 
 async def find_due(sql: Connection, now_ms: int, limit: int) -> list[PauseScope]:
