@@ -17,7 +17,7 @@ from bot.texts.render import Renderer
 from demo.chat import list_visible
 from engine.game.model import Round
 from testbed.browser import open_browser
-from testbed.fake_telegram import Chat, FakeTelegram, Message, Press, User
+from testbed.fake_telegram import Chat, FakeTelegram, Message, User
 from testbed.rounds import read_round, start_round, tap
 from testbed.waiting import wait_until
 from tests.bot.telegram.guessing import choose, open_menu
@@ -57,17 +57,6 @@ def make_guesses(round_: Round) -> list[tuple[str, ...]]:
     return [tuple(map(by_letter.__getitem__, row)) for row in rows]
 
 
-async def press_keys(chat: Chat, player: User, labels: Sequence[str]) -> list[Press]:
-    """Press buttons of the newest board, each after the answer to the one before."""
-    presses = []
-    for label in labels:
-        boards = [message for message in list_visible(chat) if label in message.labels]
-        press = await chat.press(player, boards[-1], label)
-        await press.answer
-        presses.append(press)
-    return presses
-
-
 async def wait_for_answer(chat: Chat, guess: Sequence[str], renderer: Renderer) -> None:
     """Wait until the bot shows a guess, and the chat has one board."""
     label = renderer.text("button_guess")
@@ -79,12 +68,12 @@ async def wait_for_answer(chat: Chat, guess: Sequence[str], renderer: Renderer) 
     await wait_until(has_one_board, "the old board is deleted")
 
 
-async def guess_by_taps(
-    chat: Chat, player: User, guess: Sequence[str], renderer: Renderer
-) -> list[Press]:
-    presses = await press_keys(chat, player, [*guess, renderer.text("button_guess")])
+async def guess_by_taps(chat: Chat, player: User, guess: Sequence[str], renderer: Renderer) -> None:
+    for label in (*guess, renderer.text("button_guess")):
+        boards = [message for message in list_visible(chat) if label in message.labels]
+        press = await chat.press(player, boards[-1], label)
+        await press.answer
     await wait_for_answer(chat, guess, renderer)
-    return presses
 
 
 async def guess_by_typing(
@@ -119,7 +108,7 @@ async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) ->
         secret = round_.theme.emoji_of(round_.secret)
         for player, guess in zip(cycle((theo, mira, ben, ana)), make_guesses(round_)):
             await guess_by_taps(group, player, guess, Renderer())
-        await take(browser, "chat-board", group, ben, last=1, screen=Screen(390, None))
+        await take(browser, "chat-board", group, ben, last=1, screen=Screen(360, 600))
         await tap(group, mira, *secret, "Guess")
         await group.wait_for("cracked it")
         await wait_until(lambda: len(list_keyboards(group)) == 2, "the board is gone")
@@ -151,9 +140,9 @@ async def photograph_round(
     page = await browser.new_page()
     rows: dict[Screen, list[bytes]] = {BIG: [], SMALL: []}
 
-    async def shoot(presses: Sequence[Press] = ()) -> None:
+    async def shoot() -> None:
         for screen, pictures in rows.items():
-            await show_chat(page, list_visible(group), viewer, screen, presses=presses)
+            await show_chat(page, list_visible(group), viewer, screen)
             pictures.append(await page.screenshot())
 
     await shoot()
@@ -163,10 +152,9 @@ async def photograph_round(
     await shoot()
     await guess_by_typing(group, viewer, guesses[3], renderer)
     await guess_by_typing(group, second, guesses[4], renderer)
-    presses = await guess_by_taps(group, viewer, guesses[5], renderer)
-    await shoot(presses[-3:])
-    await shoot(await press_keys(group, viewer, [renderer.text("button_mine")]))
-    await guess_by_typing(group, fourth, (one, two, four, three, five), renderer)
+    await guess_by_taps(group, viewer, guesses[5], renderer)
+    await shoot()
+    await guess_by_typing(group, second, (one, two, four, three, five), renderer)
     await shoot()
     await group.send(third, f"{one}{two}{three}{four}{five}")
     await group.wait_for(renderer.text("secret_was", code=""))
