@@ -19,7 +19,7 @@ from testbed.waiting import TIMEOUT_S
 
 @pytest.mark.parametrize("documented", [Lanes, Worker])
 async def test_example_runs(documented: type, redis: Redis) -> None:
-    (example,) = re.findall(r"::\n(.*?)\nArgs:", inspect.getdoc(documented) or "", re.DOTALL)
+    (example,) = re.findall(r"::\n(.*?)\n\w", inspect.getdoc(documented) or "", re.DOTALL)
     assert "assert " in example
     code = compile(textwrap.dedent(example), "example", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
     names = {**vars(engine.lanes), "asyncio": asyncio, "ids": IdMinter(node=0), "redis": redis}
