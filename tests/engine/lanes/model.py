@@ -207,7 +207,7 @@ class Model:
         self._leave_if_idle(group)
         return len(wanted)
 
-    def forget(self, group: str) -> int:
+    def delete_group(self, group: str) -> int:
         wanted = [job_id for job_id, record in self.state.jobs.items() if record[:14] == group]
         for job_id in wanted:
             self._delete(job_id)

@@ -203,7 +203,7 @@ class Soak:
                 lane = self._random.choice([None, *LANES])
                 assert await lanes.drain(group, lane) == model.drain(group, lane)
             case 2:
-                assert await lanes.forget(group) == model.forget(group)
+                assert await lanes.delete_group(group) == model.delete_group(group)
             case 3 | 4:
                 dead = [entry[14:] for entry in model.state.dead]
                 redriven = await lanes.redrive(dead)

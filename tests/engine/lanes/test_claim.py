@@ -75,7 +75,7 @@ async def test_stale_fencing_token_is_rejected_even_if_the_job_id_is_reused(
 ) -> None:
     await lanes.enqueue(room(1), job(1), b"old")
     (old,) = await lanes.claim(1, 1_000)
-    await lanes.forget(room(1))
+    await lanes.delete_group(room(1))
     await lanes.enqueue(room(1), job(1), b"new")
     (new,) = await lanes.claim(1, 1_000)
     await lanes.complete([old])
@@ -131,14 +131,14 @@ async def test_all_processes_use_the_default_ceiling_of_the_workers(redis: Redis
     assert await shell.audit() == []
 
 
-async def test_forget_does_not_strand_a_concurrent_enqueue(lanes: Lanes) -> None:
+async def test_delete_group_does_not_strand_a_concurrent_enqueue(lanes: Lanes) -> None:
     for number in range(60):
         await lanes.pause(room(1))
-        forgetting = asyncio.create_task(lanes.forget(room(1)))
+        deleting = asyncio.create_task(lanes.delete_group(room(1)))
         for _ in range(number):
             await asyncio.sleep(0)
         await lanes.enqueue(room(1), job(number), b"")
-        await forgetting
+        await deleting
         assert await lanes.audit() == []
         await lanes.complete(await lanes.claim(1, 60_000))
         assert (await lanes.depth(room(1))).total == 0
