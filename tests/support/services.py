@@ -57,5 +57,5 @@ async def has_stopped(redis: RedisClient, node: int) -> bool:
 
 async def age_jobs(services: Services, queue: str, seconds: int) -> None:
     """Advance the clock of a queue, such as ``cm.updates``, so that its jobs are older."""
-    now_us = await Lanes(services.redis, queue, job_kind=UPDATE).now_us()
+    now_us = await Lanes(services.redis, queue, job_kind=UPDATE).inspector.now_us()
     await services.redis.hset(f"emq:{{{queue}}}:state", "clock", now_us + seconds * 1_000_000)

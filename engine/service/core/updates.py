@@ -46,12 +46,12 @@ async def has_updates_before(
     group = group_of_chat(chat_ref)
     lanes = services.updates.of(group)
     for state in states:
-        oldest_us = await lanes.find_oldest_us(state, group)
+        oldest_us = await lanes.inspector.find_oldest_us(state, group)
         if oldest_us is None:
             continue
         # Each queue has its own clock, and they differ once the server's clock was set back.
-        game_now_us = await services.guesses.queues[0].now_us()
-        skew_us = await lanes.now_us() - game_now_us
+        game_now_us = await services.guesses.queues[0].inspector.now_us()
+        skew_us = await lanes.inspector.now_us() - game_now_us
         if oldest_us - skew_us < time_ms * 1_000:
             return True
     return False
@@ -61,13 +61,13 @@ async def delete_updates_of_account(services: Services, account_ref: int) -> Non
     """Delete an account's waiting updates in all chats."""
     lane = lane_of_sender(account_ref)
     for lanes in services.updates.queues:
-        backlogged_groups = await lanes.count_waiting_by_group()
-        for group in await lanes.count_lane(lane, backlogged_groups):
+        backlogged_groups = await lanes.inspector.count_waiting_by_group()
+        for group in await lanes.inspector.count_lane(lane, backlogged_groups):
             await lanes.drain(group, lane)
 
 
 async def list_drainable_updates(services: Services, chat_ref: int) -> list[str]:
     """Return the job IDs of a chat's backlog. Membership changes and admins' commands stay."""
     group = group_of_chat(chat_ref)
-    jobs = await services.updates.of(group).browse(State.WAITING, group, TOTAL_CAP)
+    jobs = await services.updates.of(group).inspector.browse(State.WAITING, group, TOTAL_CAP)
     return [job.id for job in jobs if job.lane != MEMBERSHIP_LANE]

@@ -37,7 +37,7 @@ async def read_update_stats(services: Services, limit: int) -> Stats:
 async def _read_stats(queues: Partitions, limit: int, groups: Collection[str]) -> Stats:
     described = list(groups)
     for lanes in queues.queues:
-        described += await lanes.find_stuck_groups(STUCK_MS)
+        described += await lanes.inspector.find_stuck_groups(STUCK_MS)
     return await queues.stats(limit, described)
 
 

@@ -85,7 +85,7 @@ async def test_stale_fencing_token_is_rejected_even_if_the_job_id_is_reused(
     await travel(redis, 2_000)
     await lanes.claim(1, 1_000)
     assert await lanes.retry(new, "late") is Settlement.STALE
-    assert (await lanes.depth(room(1))).total == 1
+    assert (await lanes.inspector.depth(room(1))).total == 1
 
 
 async def test_deleted_job_record_frees_its_slot(lanes: Lanes, redis: Redis) -> None:
@@ -125,7 +125,7 @@ async def test_all_processes_use_the_default_ceiling_of_the_workers(redis: Redis
     await workers.enqueue_many([Submission(room(1), job(number), b"") for number in range(9)])
     await workers.claim(5, 60_000)
     assert await shell.audit() == []
-    assert (await shell.stats()).deepest[0].ceiling == 2
+    assert (await shell.inspector.stats()).deepest[0].ceiling == 2
     upgraded = Lanes(redis, "cm", job_kind="JOB", ceiling=4)
     assert len(await upgraded.claim(5, 60_000)) == 2
     assert await shell.audit() == []
@@ -141,7 +141,7 @@ async def test_delete_group_does_not_strand_a_concurrent_enqueue(lanes: Lanes) -
         await deleting
         assert await lanes.audit() == []
         await lanes.complete(await lanes.claim(1, 60_000))
-        assert (await lanes.depth(room(1))).total == 0
+        assert (await lanes.inspector.depth(room(1))).total == 0
 
 
 async def test_stats_describe_the_queue_and_its_deepest_groups(lanes: Lanes, redis: Redis) -> None:
@@ -153,7 +153,7 @@ async def test_stats_describe_the_queue_and_its_deepest_groups(lanes: Lanes, red
     await lanes.pause(room(3))
     await lanes.claim(2, 60_000)
     await travel(redis, 5_000)
-    stats = await lanes.stats(top=2, groups=[room(4)])
+    stats = await lanes.inspector.stats(top=2, groups=[room(4)])
     assert (stats.waiting, stats.in_flight, stats.groups) == (15, 2, 3)
     assert 5_000 <= stats.longest_wait_ms < 10_000
     assert [(it.id, it.waiting, it.weight, it.is_paused) for it in stats.deepest] == [

@@ -56,12 +56,12 @@ async def test_no_wake_up_is_lost_between_claims(lanes: Lanes) -> None:
 
 
 async def test_wait_ends_when_a_delay_or_hold_expires(lanes: Lanes) -> None:
-    began_us = await lanes.now_us()
+    began_us = await lanes.inspector.now_us()
     await lanes.enqueue(room(1), job(1), b"", delay_ms=100)
     await lanes.enqueue(room(2), job(2), b"")
     await lanes.hold(room(2), 200)
     assert [(await _take_one(lanes)).id for _ in range(2)] == [job(1), job(2)]
-    assert 200_000 <= await lanes.now_us() - began_us < TIMEOUT_S * 1_000_000
+    assert 200_000 <= await lanes.inspector.now_us() - began_us < TIMEOUT_S * 1_000_000
 
 
 async def test_the_end_of_a_hold_wakes_a_worker(lanes: Lanes) -> None:
@@ -126,6 +126,6 @@ async def test_cancellation_propagates_and_loses_no_job(lanes: Lanes) -> None:
     left = {
         it.id
         for state in (State.WAITING, State.IN_FLIGHT)
-        for it in await lanes.browse(state, room(1), 500)
+        for it in await lanes.inspector.browse(state, room(1), 500)
     }
     assert seen | left == {job(number) for number in range(500)}

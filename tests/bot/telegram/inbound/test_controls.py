@@ -59,7 +59,7 @@ async def handle_urgent(services: Services, inbox: Inbox, chat: Chat) -> None:
     group = urgent_group_of_chat(chat.id)
 
     async def is_empty() -> bool:
-        depth = await services.updates.of(group).depth(group)
+        depth = await services.updates.of(group).inspector.depth(group)
         return not depth.total
 
     async with handling(inbox):
@@ -125,7 +125,7 @@ async def test_known_members_controls_cost_one_lookup_a_poll_and_are_not_urgent(
     assert commands["cmdstat_mget"]["calls"] == 1
     assert "cmdstat_get" not in commands
     chat_group = group_of_chat(group.id)
-    assert (await services.updates.of(chat_group).depth(chat_group)).waiting == 101
+    assert (await services.updates.of(chat_group).inspector.depth(chat_group)).waiting == 101
 
 
 async def test_new_admin_is_urgent_although_an_old_list_names_a_member(

@@ -91,7 +91,7 @@ async def test_forum_pause_covers_all_topics_and_leaves_their_own_pauses(
     assert await score_all(services) == 1
     assert [(await topic.board()).state for topic in (running, paused)] == ["open", "paused"]
     paused_round = await paused.round()
-    rooms_with_keys = await services.guesses.queues[0].find_groups_with_limits()
+    rooms_with_keys = await services.guesses.queues[0].inspector.find_groups_with_limits()
     assert rooms_with_keys <= {paused_round.room}
 
 

@@ -1,0 +1,201 @@
+"""Reads a queue without changing its jobs or limits."""
+
+import heapq
+from collections.abc import Iterable
+from typing import Any, Final
+
+from engine import ids
+from engine.lanes.jobs import (
+    Depth,
+    GroupStats,
+    Record,
+    State,
+    Stats,
+    find_job_id,
+    find_pending_seq,
+    parse_lease,
+    parse_record,
+)
+from engine.lanes.scripts import SCRIPT_BATCH_SIZE, Scripts, split_for_scripts
+
+_KEYS: Final = {State.SCHEDULED: "schedule", State.IN_FLIGHT: "active", State.DEAD: "dead"}
+
+
+class Inspector:
+    """Counts and lists the jobs of a queue, and reads its clock. Get it as `Lanes.inspector`."""
+
+    def __init__(self, scripts: Scripts, default_ceiling: int) -> None:
+        self._scripts = scripts
+        self._server = scripts.server
+        self._prefix = scripts.prefix
+        self._default_ceiling = default_ceiling
+
+    async def now_us(self) -> int:
+        """Read the queue's monotonic clock, which counts from 1970 and also sets `Job.seq`."""
+        return int(await self._scripts.run("now"))
+
+    async def read_ahead_us(self) -> int:
+        """Read how far the queue's clock was ahead of its host's at the last `now_us`.
+
+        It is 0 unless the host's clock was set back.
+        """
+        (ahead_us,) = await self._server.run(("HGET", f"{self._prefix}state", "ahead"))
+        return int(ahead_us or 0)
+
+    async def knows(self, group: str, dedup: str) -> bool:
+        """Whether a group has an idempotency key. The key's job may be completed."""
+        (count,) = await self._server.run(("EXISTS", f"{self._prefix}d:{ids.check(group)}:{dedup}"))
+        return bool(count)
+
+    async def depth(self, group: str) -> Depth:
+        """Count one group's jobs in one round trip, which is much cheaper than `stats`."""
+        counts = await self._scripts.run("depth", ids.check(group))
+        return Depth(*counts)
+
+    async def count_jobs(self) -> int:
+        """Count the jobs in every state, including dead letters, with one command."""
+        (count,) = await self._server.run(("HLEN", f"{self._prefix}jobs"))
+        return int(count)
+
+    async def count_lane(self, lane: str, groups: Iterable[str]) -> dict[str, int]:
+        """Count a lane's waiting jobs by group, without zeros. A count can be slightly too high."""
+        depths: dict[str, int] = {}
+        for batch in split_for_scripts(groups):
+            counts = await self._scripts.run("count_lane", lane, *batch)
+            depths.update(zip(batch, counts, strict=True))
+        return {group: depth for group, depth in depths.items() if depth}
+
+    async def find_oldest_us(self, state: State, group: str) -> int | None:
+        """Return the lowest `Job.seq` of a group's jobs in a state, or None if it has none."""
+        if state is State.WAITING:  # these entries begin with `seq`, so no payload is read
+            entries = await self.read_entries(state, group)
+            return min(map(find_pending_seq, entries), default=None)
+        records = await self.browse(state, group, SCRIPT_BATCH_SIZE)
+        return min((record.seq for record in records), default=None)
+
+    async def find_stuck_groups(self, lease_ms: int) -> set[str]:
+        """Return the groups with a job that has been in flight for longer than ``lease_ms``."""
+        before_us = await self.now_us() - lease_ms * 1000
+        entries = await self.read_entries(State.IN_FLIGHT)
+        leases = map(parse_lease, entries)
+        return {group for group, claimed_us in leases if claimed_us < before_us}
+
+    async def count_busy_groups(self) -> int:
+        """Count the groups on the ring plus the groups with jobs in flight.
+
+        With a ceiling above 1, a group can count twice.
+        """
+        counts = await self._server.run(
+            ("ZCARD", f"{self._prefix}served"), ("ZCARD", f"{self._prefix}gactive")
+        )
+        return sum(counts)
+
+    async def browse(
+        self, state: State, group: str | None = None, count: int = 100
+    ) -> list[Record]:
+        """Read the first jobs in a state: waiting jobs by turn, others by `Record.at_ms`.
+
+        Raises:
+            BadId: waiting jobs were requested without a ``group``.
+        """
+        entries = (await self.read_entries(state, group))[:count]
+        if not entries:
+            return []
+        job_ids = [find_job_id(entry, state) for entry in entries]
+        stored, scores = await self._server.run(
+            ("HMGET", f"{self._prefix}jobs", *job_ids),
+            ("ZMSCORE", self._build_key(state, group), *entries),
+        )
+        records = []
+        for job_id, job, score in zip(job_ids, stored, scores, strict=True):
+            if job is not None and score is not None:  # None: it has just left this state
+                at_ms = 0 if state is State.WAITING else int(float(score)) // 1000
+                records.append(parse_record(job_id, job, state, at_ms))
+        return records
+
+    async def stats(self, top: int = 10, groups: Iterable[str] = ()) -> Stats:
+        """Describe the queue, its ``top`` deepest groups, and ``groups``.
+
+        This reads every group with a backlog. It takes several round trips, so the totals and the
+        groups may differ slightly.
+        """
+        in_queue, in_flight, scheduled, dead, state = await self._server.run(
+            ("HLEN", f"{self._prefix}jobs"),
+            ("ZCARD", f"{self._prefix}active"),
+            ("ZCARD", f"{self._prefix}schedule"),
+            ("ZCARD", f"{self._prefix}dead"),
+            ("HMGET", f"{self._prefix}state", "paused", "expirations", "failures"),
+        )
+        is_paused, expirations, failures = state
+        waiting = await self.count_waiting_by_group()
+        deepest = heapq.nlargest(top, waiting, key=waiting.__getitem__)
+        shown = dict.fromkeys([*deepest, *map(ids.check, groups)])
+        (unserved_us,) = await self._scripts.run("stats")
+        described: list[GroupStats] = []
+        for batch in split_for_scripts(shown):
+            _, *rows = await self._scripts.run("stats", *batch)
+            described.extend(map(self._parse_group, batch, rows))
+        return Stats(
+            waiting=in_queue - in_flight - scheduled - dead,
+            scheduled=scheduled,
+            in_flight=in_flight,
+            dead=dead,
+            groups=len(waiting),
+            is_paused=is_paused is not None,
+            longest_wait_ms=unserved_us // 1000,
+            expirations=int(expirations or 0),
+            failures=int(failures or 0),
+            deepest=tuple(described),
+        )
+
+    async def count_waiting_by_group(self) -> dict[str, int]:
+        """Count the waiting jobs of every group that has some, even if it can't be served."""
+        found = await self._server.run(
+            ("ZRANGE", f"{self._prefix}served", 0, -1),
+            ("ZRANGE", f"{self._prefix}gactive", 0, -1),
+            ("ZRANGE", f"{self._prefix}held", 0, -1),
+            ("SMEMBERS", f"{self._prefix}paused"),
+        )
+        counts = {}
+        for groups in split_for_scripts(set().union(*found)):
+            depths = await self._scripts.run("count_waiting", *groups)
+            for group, waiting in zip(groups, depths, strict=True):
+                if waiting:
+                    counts[group.decode()] = waiting
+        return counts
+
+    async def find_groups_with_limits(self) -> set[str]:
+        """Return the groups that have a ceiling, a weight, a cap or a pause."""
+        found = await self._server.run(
+            ("ZRANGE", f"{self._prefix}glimit", 0, -1),
+            ("ZRANGE", f"{self._prefix}gweight", 0, -1),
+            ("HKEYS", f"{self._prefix}gcap"),
+            ("SMEMBERS", f"{self._prefix}paused"),
+        )
+        return {group.decode() for group in set().union(*found)}
+
+    async def read_entries(self, state: State, group: str | None = None) -> list[bytes]:
+        """Read the entries of a state, of a group or the whole queue, as in ``functions.lua``."""
+        (entries,) = await self._server.run(("ZRANGE", self._build_key(state, group), 0, -1))
+        if state is State.WAITING or group is None:
+            return list(entries)
+        return [entry for entry in entries if entry.startswith(group.encode())]
+
+    def _parse_group(self, group: str, row: list[Any]) -> GroupStats:
+        waiting, in_flight, ceiling, weight, oldest_us, payload, lease_us, is_paused = row
+        return GroupStats(
+            id=group,
+            waiting=waiting,
+            in_flight=in_flight,
+            ceiling=ceiling or self._default_ceiling,
+            weight=weight,
+            oldest_ms=oldest_us // 1000,
+            oldest_payload=payload,
+            lease_ms=lease_us // 1000,
+            is_paused=bool(is_paused),
+        )
+
+    def _build_key(self, state: State, group: str | None) -> str:
+        if state is State.WAITING:
+            return f"{self._prefix}g:{ids.check(group, argument='group')}:pending"
+        return self._prefix + _KEYS[state]
