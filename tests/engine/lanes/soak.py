@@ -19,9 +19,10 @@ from redis.asyncio import Redis
 
 from bot.runtime.valkey import EmbeddedValkey
 from engine.lanes import Job, Lanes, Submission
+from engine.lanes.scripts import Scripts
 from tests.engine.lanes.model import Model, count_by_group
 from tests.engine.lanes.naming import job, player, room
-from tests.engine.lanes.state import State, check_invariants, read_state, travel
+from tests.engine.lanes.state import BASE, State, check_invariants, read_state, travel
 
 GROUPS = [room(number) for number in range(6)]
 LANES = [player(number) for number in range(4)]
@@ -190,7 +191,7 @@ class Soak:
                 await lanes.resume(group)
                 model.resume(group, await self._now())
             case 8:
-                await lanes.hurry(group, patience_ms=3_000)
+                await Scripts(lanes.server, BASE).run("hurry", group, 3_000 * 1000)
                 model.hurry(group, 3_000, await self._now())
             case _:
                 model.is_paused = not model.is_paused and self._random.random() < 0.3

@@ -171,10 +171,10 @@ async def test_no_sending_or_failure_pattern_earns_extra_turns(
 async def test_hurried_group_is_next_unless_another_is_starving(lanes: Lanes, redis: Redis) -> None:
     await lanes.enqueue_many([Submission(room(number), job(number), b"") for number in range(4)])
     await lanes.hold(room(3), 60_000)
-    await lanes.hurry(room(3))
+    await lanes.enqueue_many([Submission(room(3), job(4), b"", hurry=True)])
     (first,) = await lanes.claim(1, 60_000)
     assert first.id == job(3)
     await travel(redis, 61_000)
-    await lanes.hurry(room(2))
+    await lanes.enqueue_many([Submission(room(2), job(5), b"", hurry=True)])
     (second,) = await lanes.claim(1, 60_000)
     assert second.id == job(0)

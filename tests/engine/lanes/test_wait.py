@@ -68,16 +68,19 @@ async def test_the_end_of_a_hold_wakes_a_worker(lanes: Lanes) -> None:
     await lanes.hold(room(1), 60_000)
     await lanes.enqueue(room(1), job(1), b"")
     taker = asyncio.create_task(_take_one(lanes))
-    await lanes.hurry(room(1))
+    await lanes.enqueue_many([Submission(room(1), job(2), b"", hurry=True)])
     async with asyncio.timeout(TIMEOUT_S):
         assert (await taker).id == job(1)
 
 
-async def test_endless_hold_does_not_cause_busy_polling(lanes: Lanes) -> None:
+async def test_endless_hold_does_not_cause_busy_polling(
+    lanes: Lanes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("engine.lanes.lanes._MAX_WAIT_MS", 50)
     await lanes.hold(room(1), sys.maxsize)
     assert await lanes.claim(1, 60_000) == []
     began_s = time.monotonic()
-    await lanes.wait(50)
+    await lanes.claim(1, 60_000, block=True)
     assert time.monotonic() - began_s >= 0.05
 
 
@@ -95,7 +98,7 @@ async def test_paused_queue_blocks_workers_until_resumed(lanes: Lanes) -> None:
 async def test_a_broken_connection_is_an_error_and_the_next_call_works(
     lanes: Lanes, redis: Redis
 ) -> None:
-    blocked = asyncio.create_task(lanes.wait(60_000))
+    blocked = asyncio.create_task(lanes.claim(1, 60_000, block=True))
     await wait_until(lambda: _count_blocked(redis), "it is blocked")
     await redis.client_kill_filter(_type="normal", skipme=True)
     with pytest.raises(RedisConnectionError):
