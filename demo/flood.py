@@ -1,4 +1,4 @@
-"""The groups that you don't see: one that floods, and a quiet one."""
+"""The chats that you don't see: one that floods, and a quiet one."""
 
 import asyncio
 import itertools
@@ -11,24 +11,23 @@ from engine.game.model import Room
 from engine.game.operations import Operator
 from engine.lanes import GroupStats
 from engine.service.core.context import Services
-from engine.service.core.tasks import spawn
 from engine.service.operators.actions import set_room_limits
 from testbed.fake_telegram import FakeTelegram
 
+# The page, static/index.html, quotes the next three figures.
 _GUESSES_PER_S: Final = 200
 _LOW_CEILING: Final = 1
-_LOW_CEILING_S: Final = 20
-"""The page, ``static/index.html``, quotes these three figures."""
+_LOW_CEILING_DURATION_S: Final = 20
 _DURATION_S: Final = 30
 _TICK_S: Final = 0.1
 _OVERLOAD: Final = 1.5
-"""A fast machine keeps up even with the low ceiling. It gets this many guesses per scored one."""
+"""Guesses sent per scored guess under the low ceiling, so that fast machines get a backlog too."""
 _MAX_BACKLOG: Final = 4_500
 """Below the room's cap, so that no guess is refused."""
 _OPERATOR: Final = Operator("Demo", "terminal")
 
 
-class Group:
+class BackgroundChat:
     """A chat whose players type wrong guesses in turn. Its round lasts a day."""
 
     def __init__(
@@ -66,66 +65,70 @@ class Group:
 class Flood:
     """Floods a room while its ceiling is lowered, and then with the default ceiling.
 
-    ``low_from_s`` and ``low_until_s`` are the times of the latest lowered ceiling, by the monotonic
+    ``low_from`` and ``low_until`` are the times of the latest lowered ceiling, by the monotonic
     clock.
     """
 
-    def __init__(self, services: Services, group: Group, stopwatch: Stopwatch) -> None:
-        self.low_from_s = 0.0
-        self.low_until_s = 0.0
-        self._ends_s = 0.0
+    def __init__(self, services: Services, flooders: BackgroundChat, stopwatch: Stopwatch) -> None:
+        self.low_from = 0.0
+        self.low_until = 0.0
+        self._ends_at = 0.0
         self._services = services
-        self._group = group
+        self._flooders = flooders
         self._stopwatch = stopwatch
+        self._started = asyncio.Event()
 
     @property
     def seconds_left(self) -> float:
-        return max(0, self._ends_s - time.monotonic())
+        return max(0, self._ends_at - time.monotonic())
 
     def start(self) -> None:
         if self.seconds_left:
             return
-        self.low_from_s = time.monotonic()
-        self.low_until_s = self.low_from_s + _LOW_CEILING_S
-        self._ends_s = self.low_from_s + _DURATION_S
-        spawn(self._run())
+        self.low_from = time.monotonic()
+        self.low_until = self.low_from + _LOW_CEILING_DURATION_S
+        self._ends_at = self.low_from + _DURATION_S
+        self._started.set()
 
     async def read_queue(self) -> GroupStats:
         room = await self._read_room()
         stats = await self._services.guesses.stats(0, [room.id])
         return stats.deepest[0]
 
-    async def _run(self) -> None:
+    async def run_once(self) -> None:
+        """Wait for ``start``, and then flood."""
+        await self._started.wait()
+        self._started.clear()
         await self._set_ceiling(_LOW_CEILING)
-        await self._send_until(self.low_until_s)
+        await self._send_until(self.low_until)
         await self._set_ceiling(None)
-        await self._send_until(self._ends_s)
+        await self._send_until(self._ends_at)
 
     async def _set_ceiling(self, ceiling: int | None) -> None:
         room = await self._read_room()
         await set_room_limits(self._services, _OPERATOR, room.id, {"ceiling": ceiling})
 
-    async def _send_until(self, ends_s: float) -> None:
-        sent_s = time.monotonic()
+    async def _send_until(self, ends_at: float) -> None:
+        sent_at = time.monotonic()
         scored_before = await self._count_scored()
-        while sent_s < ends_s:
+        while sent_at < ends_at:
             await asyncio.sleep(_TICK_S)
             queue = await self.read_queue()
             scored = await self._count_scored()
-            now_s = time.monotonic()
-            due = min(1, now_s - sent_s) * _GUESSES_PER_S
+            now = time.monotonic()
+            due = min(1, now - sent_at) * _GUESSES_PER_S
             if queue.ceiling == _LOW_CEILING:
                 due = max(due, _OVERLOAD * (scored - scored_before))
             count = min(round(due), _MAX_BACKLOG - queue.waiting)
-            await self._group.type_guesses(count, self._stopwatch, "flood")
-            sent_s = now_s
+            await self._flooders.type_guesses(count, self._stopwatch, "flood")
+            sent_at = now
             scored_before = scored
 
     async def _count_scored(self) -> int:
-        _, round_ = await read_game(self._services, self._group.chat)
+        _, round_ = await read_game(self._services, self._flooders.chat)
         return round_.guess_count if round_ else 0
 
     async def _read_room(self) -> Room:
-        room, _ = await read_game(self._services, self._group.chat)
+        room, _ = await read_game(self._services, self._flooders.chat)
         assert room is not None  # noqa: S101 - the page is served once all rooms exist
         return room

@@ -57,20 +57,20 @@ class Friends:
         self._theo = chat.telegram.user("Theo")
         tappers = [chat.telegram.user("Mira"), chat.telegram.user("Kai")]
         self._turns = itertools.cycle([*tappers, self._theo])
-        self._guessed_s = 0.0
+        self._guessed_at = 0.0
         self._tried: deque[Codes] = deque(maxlen=100)
 
     async def take_turn(self, *, is_hurried: bool) -> None:
         """Make a guess if it is time. In a hurry, the friends give the plot more points."""
         pace_s = _HURRIED_PACE_S if is_hurried else _PACE_S
-        if time.monotonic() < self._guessed_s + pace_s:
+        if time.monotonic() < self._guessed_at + pace_s:
             return
         room, round_ = await read_game(self._services, self._chat)
         if room is None or round_ is None or room.is_paused:
             return
         guess = self._choose_guess(round_)
         self._tried.append(guess)
-        self._guessed_s = time.monotonic()
+        self._guessed_at = time.monotonic()
         friend = next(self._turns)
         if friend is self._theo:
             message = await self._chat.send(friend, "".join(round_.theme.emoji_of(guess)))

@@ -17,12 +17,13 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import Message, Receive, Scope, Send
 
+from bot.telegram import callback_data
 from bot.telegram.links import link_daily
 from bot.web.console.access import VALID_S, Grant
 from bot.web.miniapp.access import LocalAccess
 from bot.web.miniapp.app import MiniApp
 from demo.chat import STATIC, draw, list_visible
-from demo.flood import Flood, Group
+from demo.flood import BackgroundChat, Flood
 from demo.friends import Friends, read_game, read_toast
 from demo.stopwatch import CHECK_S, Stopwatch
 from engine.game.model import Account, ChatLocation
@@ -61,17 +62,17 @@ class Demo:
         telegram.private(self._you)  # the bot posts the result of your daily there
         self._stopwatch = Stopwatch(services)
         self._friends = Friends(services, self._chat, self._stopwatch)
-        self._neighbours = Group(services, telegram, "Book Club", player_count=4)
-        self._flooders = Group(services, telegram, "Flooders", player_count=200)
+        self._book_club = BackgroundChat(services, telegram, "Book Club", player_count=4)
+        self._flooders = BackgroundChat(services, telegram, "Flooders", player_count=200)
         self._flood = Flood(services, self._flooders, self._stopwatch)
 
     async def open_chats(self) -> None:
         """Add the bot to your group, and start rounds in the other two."""
         await self._chat.set_status(self._telegram.bot, "member")
         await self._chat.wait_for("", timeout_ms=_START_TIMEOUT_MS)
-        for group in (self._neighbours, self._flooders):
-            await group.open_round()
-            await group.chat.wait_for("Round 1")
+        for other in (self._book_club, self._flooders):
+            await other.open_round()
+            await other.chat.wait_for("Round 1")
 
     async def build_miniapp(self) -> MiniApp:
         """Return the real Mini App, which lets you into your group's room without a login."""
@@ -97,10 +98,12 @@ class Demo:
 
     async def run(self) -> None:
         """Let everybody else play until cancelled."""
-        stop = asyncio.Event()  # never set: it would wait for a friend's toast
+        # The demo is cancelled instead of stopped: a step may wait for a toast, or for a flood.
+        stop = asyncio.Event()
         await asyncio.gather(
             repeat(self._sample_quiet_room, _SAMPLE_S, stop),
             repeat(self._sample_flooding_room, _SAMPLE_S, stop),
+            repeat(self._flood.run_once, 0, stop),
             repeat(self._stopwatch.look_for_scores, CHECK_S, stop),
         )
 
@@ -109,11 +112,11 @@ class Demo:
         return room is not None and round_ is not None and not room.is_paused
 
     async def _sample_quiet_room(self) -> None:
-        """Time a guess in your room. While it takes no guesses, the neighbours stand in for it."""
+        """Time a guess in your room, or in the Book Club while yours has no running round."""
         if await self._is_playing():
             await self._friends.take_turn(is_hurried=self._flood.seconds_left > 0)
         else:
-            await self._neighbours.type_guesses(1, self._stopwatch, "quiet")
+            await self._book_club.type_guesses(1, self._stopwatch, "quiet")
 
     async def _sample_flooding_room(self) -> None:
         if not self._flood.seconds_left:
@@ -123,7 +126,7 @@ class Demo:
         self, miniapp: MiniApp, scope: Scope, receive: Receive, send: Send
     ) -> None:
         """Allow our page to frame the Mini App, and time your guesses there."""
-        received_s = time.monotonic()
+        received_at = time.monotonic()
 
         async def send_framed(message: Message) -> None:
             if message["type"] == "http.response.start":
@@ -132,7 +135,7 @@ class Demo:
                     allowed = policy.replace("frame-ancestors", "frame-ancestors 'self'")
                     headers["content-security-policy"] = allowed
                 if scope["path"].endswith("/page/guess") and message["status"] == 200:
-                    self._stopwatch.record("you", received_s)
+                    self._stopwatch.record("you", received_at)
             await send(message)
 
         await miniapp.app(scope, receive, send_framed)
@@ -144,12 +147,12 @@ class Demo:
         state = {
             "messages": [(message.id, draw(message, self._you)) for message in shown],
             "is_playing": await self._is_playing(),
-            "now_s": time.monotonic(),
+            "now": time.monotonic(),
             "waits": [wait._asdict() for wait in self._stopwatch.waits],
             "flood": {
                 "left_s": flood.seconds_left,
-                "low_from_s": flood.low_from_s,
-                "low_until_s": flood.low_until_s,
+                "low_from": flood.low_from,
+                "low_until": flood.low_until,
                 "waiting": queue.waiting,
                 "oldest_s": queue.oldest_ms / 1_000,
                 "ceiling": queue.ceiling,
@@ -168,7 +171,8 @@ class Demo:
         match action.verb:
             case "send":
                 message = await self._chat.send(self._you, action.text)
-                self._stopwatch.time_message("you", message)
+                if not action.text.isascii():  # it may be a guess
+                    self._stopwatch.time_message("you", message)
             case "press":
                 return JSONResponse(await self._press(action))
             case "flood":
@@ -183,7 +187,8 @@ class Demo:
         if message is None or not action.text or action.text.startswith("https:"):
             return {"toast": "This button works only in the real Telegram."}
         press = await self._chat.press(self._you, message, data=action.text)
-        self._stopwatch.time_press("you", press)
+        if isinstance(callback_data.decode(action.text), callback_data.SubmitGuess):
+            self._stopwatch.time_press("you", press)
         answer = await read_toast(press)
         if press.url:
             return {"tab": "daily"}

@@ -14,23 +14,23 @@ CHECK_S: Final = 0.01
 _HISTORY_S: Final = 45
 """A little more than the plot shows."""
 _GIVE_UP_S: Final = 60
-"""Talk, commands and refused guesses never get a score."""
+"""Talk and refused guesses never get a score."""
 
 Sender = Literal["you", "quiet", "flood"]
 """The visitor, a simulated player of a quiet room, or a player of the flooding room."""
 
 
 class Wait(NamedTuple):
-    """``scored_s`` is a time of the monotonic clock."""
+    """``scored_at`` is a time of the monotonic clock."""
 
     sender: Sender
-    scored_s: float
+    scored_at: float
     duration_s: float
 
 
 class _Timer(NamedTuple):
     sender: Sender
-    sent_s: float
+    sent_at: float
 
 
 class Stopwatch:
@@ -49,11 +49,11 @@ class Stopwatch:
         request_id = Press(press.user.id, press.id).request_id
         self._timers[request_id] = _Timer(sender, time.monotonic())
 
-    def record(self, sender: Sender, sent_s: float) -> None:
+    def record(self, sender: Sender, sent_at: float) -> None:
         """Record the wait of a guess that has just been scored."""
-        now_s = time.monotonic()
-        self.waits.append(Wait(sender, now_s, now_s - sent_s))
-        while self.waits[0].scored_s < now_s - _HISTORY_S:
+        now = time.monotonic()
+        self.waits.append(Wait(sender, now, now - sent_at))
+        while self.waits[0].scored_at < now - _HISTORY_S:
             self.waits.popleft()
 
     async def look_for_scores(self) -> None:
@@ -64,7 +64,7 @@ class Stopwatch:
             scored = await guesses.find_known(sql, keys)
         for request_id, timer in list(self._timers.items()):
             if request_id in scored.request_ids:
-                self.record(timer.sender, timer.sent_s)
+                self.record(timer.sender, timer.sent_at)
                 del self._timers[request_id]
-            elif timer.sent_s < time.monotonic() - _GIVE_UP_S:
+            elif timer.sent_at < time.monotonic() - _GIVE_UP_S:
                 del self._timers[request_id]

@@ -11,6 +11,7 @@ const frame = $("iframe");
 let lastAction = Promise.resolve();
 
 // Sends actions one after the other, so that quick taps keep their order.
+// No action waits for a slow one, such as a guess while scoring is paused.
 function act(action) {
   const body = JSON.stringify(action);
   const send = () => fetch("act", { method: "POST", headers: { "content-type": "application/json" }, body });
@@ -104,8 +105,8 @@ function sendMessage(text) {
 
 async function pressButton(button) {
   const message = Number(button.closest("section").dataset.id);
-  const isSlow = button.classList.contains("success"); // a guess waits while scoring is paused
-  const answer = await act({ verb: "press", message, text: button.value, isSlow });
+  const isGuessButton = button.classList.contains("success");
+  const answer = await act({ verb: "press", message, text: button.value, isSlow: isGuessButton });
   if (answer.tab) openTab(answer.tab);
   else if (answer.alert) showAlert(answer.alert);
   else if (answer.toast) showToast(answer.toast);
@@ -122,28 +123,33 @@ function drawFigure(section, waits, note) {
 }
 
 function describeQuietRoom({ is_playing: isPlaying, flood }) {
-  if (!isPlaying) return "No round is on, so a similar room stands in.";
-  if (flood.left_s) return "Rooms take turns, so you skip their line.";
+  if (!isPlaying) return "Until you play, we measure another quiet room.";
+  if (flood.left_s) return "Rooms take turns, so you skip the backlog.";
   return "Make a guess to see it in the plot.";
 }
 
 function describeFloodingRoom({ waiting, ceiling, left_s: leftS }) {
-  if (waiting >= MIN_BACKLOG) return `${waiting.toLocaleString("en")} guesses wait. Its ceiling is ${ceiling}.`;
+  if (waiting >= MIN_BACKLOG) return `${waiting.toLocaleString("en")} guesses are waiting. Its ceiling is ${ceiling}.`;
   return leftS ? `It keeps up. Its ceiling is ${ceiling}.` : "It is quiet now.";
 }
 
-function labelFloodButton({ left_s: leftS, low_from_s: lowFromS }) {
+function labelFloodButton({ left_s: leftS, low_from: lowFrom }) {
   if (leftS) return `Flooding: ${Math.ceil(leftS)} s`;
-  return lowFromS ? "Flood it again" : "Flood it";
+  return lowFrom ? "Flood it again" : "Flood it";
+}
+
+// Few of a backlog's guesses are timed, so its oldest guess gives the current figure.
+function listWaits({ waits, flood, now }) {
+  if (flood.waiting < MIN_BACKLOG) return waits;
+  return [...waits, { sender: "flood", scored_at: now, duration_s: flood.oldest_s }];
 }
 
 function drawFlood(state) {
-  const { waits, flood } = state;
-  // Few of a backlog's guesses are timed, so its oldest guess gives the current figure.
-  if (flood.waiting >= MIN_BACKLOG) waits.push({ sender: "flood", scored_s: state.now_s, duration_s: flood.oldest_s });
+  const { flood } = state;
+  const waits = listWaits(state);
   drawFigure($("#quiet-room"), waits.filter((wait) => wait.sender !== "flood"), describeQuietRoom(state));
   drawFigure($("#flooding-room"), waits.filter((wait) => wait.sender === "flood"), describeFloodingRoom(flood));
-  drawPlot($("svg"), state);
+  drawPlot($("svg"), { ...state, waits });
   $("#flood").textContent = labelFloodButton(flood);
   $("#flood").ariaDisabled = flood.left_s > 0;
 }

@@ -10,24 +10,24 @@ function chooseTicks(highest) {
   return Array.from({ length: count + 1 }, (_, index) => index * step);
 }
 
-export function drawPlot(svg, { now_s: nowS, waits: allWaits, flood }) {
-  const sinceS = nowS - WINDOW_S;
-  const waits = allWaits.filter((wait) => wait.scored_s > sinceS);
+export function drawPlot(svg, { now, waits: allWaits, flood }) {
+  const since = now - WINDOW_S;
+  const waits = allWaits.filter((wait) => wait.scored_at > since);
   const ticks = chooseTicks(Math.max(0, ...waits.map((wait) => wait.duration_s)));
   const { width, height } = svg.getBoundingClientRect();
   const right = width - MARGIN.right;
   const bottom = height - MARGIN.bottom;
-  const x = (atS) => MARGIN.left + ((atS - sinceS) / WINDOW_S) * (right - MARGIN.left);
+  const x = (at) => MARGIN.left + ((at - since) / WINDOW_S) * (right - MARGIN.left);
   const y = (durationS) => bottom - (durationS / ticks.at(-1)) * (bottom - MARGIN.top);
   const shapes = [];
 
-  const lowFromS = Math.max(sinceS, flood.low_from_s);
-  const lowUntilS = Math.min(nowS, flood.low_until_s);
-  if (lowFromS < lowUntilS) {
-    const size = `width="${x(lowUntilS) - x(lowFromS)}" height="${bottom - MARGIN.top}"`;
-    const labelEnd = Math.max(x(lowUntilS), 180); // keeps the label inside the plot
-    shapes.push(`<rect x="${x(lowFromS)}" y="${MARGIN.top}" ${size}/>`);
-    shapes.push(`<text x="${labelEnd}" y="13" text-anchor="end">its ceiling is cut to 1</text>`);
+  const lowFrom = Math.max(since, flood.low_from);
+  const lowUntil = Math.min(now, flood.low_until);
+  if (lowFrom < lowUntil) {
+    const size = `width="${x(lowUntil) - x(lowFrom)}" height="${bottom - MARGIN.top}"`;
+    const labelEnd = Math.max(x(lowUntil), 180); // keeps the label inside the plot
+    shapes.push(`<rect x="${x(lowFrom)}" y="${MARGIN.top}" ${size}/>`);
+    shapes.push(`<text x="${labelEnd}" y="13" text-anchor="end">ceiling lowered to 1</text>`);
   }
   for (const tick of ticks) {
     shapes.push(`<line x1="${MARGIN.left}" x2="${right}" y1="${y(tick)}" y2="${y(tick)}"/>`);
@@ -38,11 +38,11 @@ export function drawPlot(svg, { now_s: nowS, waits: allWaits, flood }) {
 
   for (const sender of ["flood", "quiet"]) {
     const series = waits.filter((wait) => wait.sender === sender);
-    const points = series.map((wait) => `${x(wait.scored_s)},${y(wait.duration_s)}`);
+    const points = series.map((wait) => `${x(wait.scored_at)},${y(wait.duration_s)}`);
     shapes.push(`<polyline class="${sender}" points="${points.join(" ")}"/>`);
   }
   for (const wait of waits.filter((each) => each.sender === "you")) {
-    shapes.push(`<circle class="you" cx="${x(wait.scored_s)}" cy="${y(wait.duration_s)}" r="7"/>`);
+    shapes.push(`<circle class="you" cx="${x(wait.scored_at)}" cy="${y(wait.duration_s)}" r="7"/>`);
   }
   svg.innerHTML = shapes.join("");
 }
