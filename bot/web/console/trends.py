@@ -2,13 +2,14 @@
 
 import asyncio
 import time
-from collections import Counter, defaultdict, deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final, NamedTuple
 
 from engine.game.model import Room
+from engine.ids import RoomId
 from engine.lanes import GroupStats
 from engine.service.core.context import Services
 from engine.service.core.tasks import repeat
@@ -19,7 +20,7 @@ WINDOW_S: Final = 60
 _SAMPLE_S: Final = 3
 _KEPT_SAMPLES: Final = WINDOW_S // _SAMPLE_S
 _SAMPLED_GROUPS: Final = 50
-"""A room with a smaller backlog than this many others is drawn as if it had none."""
+"""Only the deepest backlogs and the busiest rooms are sampled. The others are plotted as zero."""
 
 Figures = dict[str, float]
 
@@ -74,7 +75,8 @@ class Trends:
         return any(counts)
 
     async def _add_queues(self, sample: _Sample) -> _Sample:
-        guesses = await backlogs.read_guess_stats(self._services, _SAMPLED_GROUPS)
+        busiest = [RoomId(room) for room, _ in sample.scored.most_common(_SAMPLED_GROUPS)]
+        guesses = await backlogs.read_guess_stats(self._services, _SAMPLED_GROUPS, busiest)
         updates = await backlogs.read_update_stats(self._services, _SAMPLED_GROUPS)
         messages = await self._services.messages.stats(0)
         return replace(
@@ -95,7 +97,8 @@ class Trends:
 
     def _list_points(self, pick: Callable[[_Sample], Figures]) -> dict[str, list[Point]]:
         now_s = time.monotonic()
-        points = defaultdict(list)
+        names = pick(_Sample(now_s, Counter()))
+        points: dict[str, list[Point]] = {name: [] for name in names}
         for sample in self._samples:
             for name, value in pick(sample).items():
                 points[name].append(Point(now_s - sample.taken_s, value))
