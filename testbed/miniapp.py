@@ -37,11 +37,14 @@ class MiniAppClient:
     async def get(self, path: str) -> httpx.Response:
         return await self._http.get(f"page/{path}")
 
-    async def follow(self, states: int | None = None) -> None:
-        """Collect states until the stream ends or the requested number has arrived."""
+    async def follow(self, limit: int | None = None) -> None:
+        """Collect states until the stream ends or ``limit`` have arrived."""
         async with self._http.stream("GET", "page/stream") as stream:
             async for line in stream.aiter_lines():
-                if line.startswith("data:") and "round" in (state := json.loads(line[5:])):
-                    self.states.append(state)
-                    if len(self.states) == states:
-                        return
+                if not line.startswith("data:"):
+                    continue
+                event = json.loads(line.removeprefix("data:"))
+                if "round" in event:
+                    self.states.append(event)
+                if len(self.states) == limit:
+                    return

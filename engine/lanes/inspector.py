@@ -34,7 +34,7 @@ class Inspector:
         """Read the queue's monotonic clock, which counts from 1970 and also sets `Job.seq`."""
         return int(await self._scripts.run("now"))
 
-    async def read_ahead_us(self) -> int:
+    async def read_clock_lead_us(self) -> int:
         """Read how far the queue's clock was ahead of its host's at the last `now_us`.
 
         It is 0 unless the host's clock was set back.
@@ -42,7 +42,7 @@ class Inspector:
         (ahead_us,) = await self._server.run(("HGET", f"{self._prefix}state", "ahead"))
         return int(ahead_us or 0)
 
-    async def knows(self, group: str, dedup: str) -> bool:
+    async def has_dedup_key(self, group: str, dedup: str) -> bool:
         """Whether a group has an idempotency key. The key's job may be completed."""
         (count,) = await self._server.run(("EXISTS", f"{self._prefix}d:{ids.check(group)}:{dedup}"))
         return bool(count)

@@ -2,7 +2,7 @@
 
 A pause ends in two steps. First it is lifted, which clears ``paused_by_chat``. Once its queue is
 resumed, ``forget_end`` clears ``pause_ends_ms``. In between the pause is still due, so a worker
-finishes the job if a process dies.
+resumes the queue if this process dies.
 """
 
 from typing import Any, Final, NamedTuple
@@ -49,7 +49,7 @@ async def save(sql: Connection, scope: PauseScope, pause: Pause) -> None:
     )
 
 
-async def delete(sql: Connection, scope: PauseScope) -> None:
+async def lift_early(sql: Connection, scope: PauseScope) -> None:
     """Lift a pause before its end, and make it due."""
     is_paused = scope.table.c.paused_by_chat
     await _update(

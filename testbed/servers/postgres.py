@@ -1,4 +1,4 @@
-"""Runs PostgreSQL for tests."""
+"""Runs a temporary PostgreSQL server."""
 
 from __future__ import annotations
 

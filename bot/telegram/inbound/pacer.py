@@ -26,7 +26,7 @@ class StartPacer:
     def __init__(self) -> None:
         self._line = asyncio.Lock()  # its waiters are served first in, first out
 
-    def add_chat(self, weight: int) -> WaitForTurn:
+    def build_waiter(self, weight: int) -> WaitForTurn:
         """Return the function that each of a chat's updates awaits before it starts."""
         places_in_line = asyncio.Semaphore(weight)
         return partial(self._wait_for_turn, places_in_line)

@@ -92,7 +92,7 @@ class UpdateWorker(PartitionWorkers):
     async def _handle_chat(self, envelopes: Sequence[Envelope]) -> None:
         """Handle a chat's updates in order. Adjacent presses of different players run together."""
         weight = math.ceil(len(envelopes) / _OPTIONS.batch)  # a claim grows with the weight
-        wait_for_turn = self._pacer.add_chat(weight)
+        wait_for_turn = self._pacer.build_waiter(weight)
         for sequences in _split_into_steps(envelopes):
             handling = [self._handle_in_order(each, wait_for_turn) for each in sequences]
             for error in await asyncio.gather(*handling, return_exceptions=True):

@@ -37,9 +37,11 @@ class ProcessEvent(StrEnum):
     UNDELIVERED = auto()
     """Telegram can't deliver updates to its webhook."""
     UPDATES = auto()
-    """It has asked the queue for updates. The next two are the same for guesses and messages."""
+    """It has asked the queue for updates."""
     SCORING = auto()
+    """It has asked the queue for guesses."""
     DELIVERY = auto()
+    """It has asked the queue for messages."""
     POSTPONED = auto()
     """It has left updates at Telegram."""
     FAILED = auto()
@@ -47,7 +49,10 @@ class ProcessEvent(StrEnum):
 
 
 _EVENT_MINUTES: Final = {ProcessEvent.POSTPONED: 2, ProcessEvent.FAILED: 60}
-"""How long an update with this outcome stays recent. Other events stay recent for a minute."""
+"""How long these events stay recent; the others stay recent for a minute.
+
+Their values are also the labels by which the metrics count the outcomes of updates.
+"""
 
 
 @dataclass(slots=True)

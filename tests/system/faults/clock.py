@@ -53,7 +53,7 @@ class Clock(selectors.DefaultSelector):
             patch("time.monotonic", lambda: self.now_s),
             patch("time.monotonic_ns", lambda: int(self.now_s * 1e9)),
             # Skipped time is not a correction of the server's clock, so dates move with it.
-            patch("engine.lanes.Inspector.read_ahead_us", return_value=0),
+            patch("engine.lanes.Inspector.read_clock_lead_us", return_value=0),
         ):
             yield
 
