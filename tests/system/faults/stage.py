@@ -170,8 +170,10 @@ async def open_stage(servers: Servers, *, is_polling: bool) -> AsyncIterator[Sta
         serving = serve_telegram(settings, redis_url, stop, is_bot=True, is_worker=True)
         stage = Stage(servers, telegram, database, http, asyncio.create_task(serving))
         try:
-            with redirect_stdout(io.StringIO()):
-                await stage.wait(_BREAK_S)
+            with redirect_stdout(io.StringIO()) as output:
+                while "is ready" not in output.getvalue():
+                    await stage.wait(_BREAK_S)
+            await stage.wait(_BREAK_S)  # the background loops create their keys
             keys: Any = servers.redis.keys()
             stage.lasting_keys = set(keys)
             yield stage
