@@ -136,6 +136,7 @@ async def main(stop: asyncio.Event) -> None:
 
 if __name__ == "__main__":
     configure_logs("warning", "console")
+    print("Starting the bot ...", file=sys.stderr)  # noqa: T201 - a command's output
     try:
         startup.run_until_signal(main)
     except ProgramError as error:

@@ -5,7 +5,8 @@ import itertools
 import time
 from typing import Final
 
-from demo.friends import make_probe, read_game
+from demo.chat import list_visible
+from demo.friends import read_game
 from demo.stopwatch import Sender, Stopwatch
 from engine.game.model import Room
 from engine.game.operations import Operator
@@ -48,17 +49,17 @@ class BackgroundChat:
             await self.open_round()
             return
         self._forget_messages()
-        guess = "".join(round_.theme.emoji_of(make_probe(round_)))
+        (emoji,) = round_.theme.emoji_of(round_.keyboard[:1])
+        guess = emoji * round_.size.places  # it is scored, but can't win
         messages = [await self.chat.send(next(self._players), guess) for _ in range(count)]
         if messages:
             stopwatch.time_message(sender, messages[0])
 
     def _forget_messages(self) -> None:
-        """Save memory: the bot needs only its board."""
+        """Save memory: the bot needs only the messages that it may still edit or delete."""
         self.chat.sent.clear()
-        kept = [
-            each for each in self.chat.messages.values() if each.keyboard and not each.is_deleted
-        ]
+        bot = self.chat.telegram.bot
+        kept = [each for each in list_visible(self.chat) if each.sender is bot]
         self.chat.messages = {each.id: each for each in kept}
 
 
@@ -120,6 +121,8 @@ class Flood:
             if queue.ceiling == _LOW_CEILING:
                 due = max(due, _OVERLOAD * (scored - scored_before))
             count = min(round(due), _MAX_BACKLOG - queue.waiting)
+            if queue.is_paused:
+                count = 0
             await self._flooders.type_guesses(count, self._stopwatch, "flood")
             sent_at = now
             scored_before = scored

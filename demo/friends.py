@@ -22,7 +22,7 @@ _TOAST_TIMEOUT_S: Final = 15
 """Telegram's apps wait this long for the answer to a press."""
 _PACE_S: Final = 9
 _HURRIED_PACE_S: Final = 2
-_HEAD_START_MS: Final = 120_000
+_HEAD_START_MS: Final = 300_000
 """For this long, the friends leave the winning guess to you."""
 _rng: Final = random.Random()  # noqa: S311 - for guesses of simulated players
 
@@ -35,16 +35,18 @@ async def read_game(services: Services, chat: Chat) -> tuple[Room | None, Round 
     return room, await read_open_round(services, room.id)
 
 
-def make_probe(round_: Round) -> Codes:
-    """Return a guess that repeats an emoji. It is scored, but never leads or wins."""
-    repeated, *others = _rng.sample(round_.keyboard, round_.size.places - 1)
-    return (repeated, repeated, *others)
-
-
 async def read_toast(press: Press) -> str:
     """Wait for the answer to a press. Return an empty text if none comes."""
     await asyncio.wait([press.answer], timeout=_TOAST_TIMEOUT_S)
     return press.answer.result() if press.answer.done() else ""
+
+
+def _misplace(secret: Codes) -> Codes:
+    """Swap two of the emoji."""
+    guess = list(secret)
+    first, second = _rng.sample(range(len(secret)), 2)
+    guess[first], guess[second] = guess[second], guess[first]
+    return tuple(guess)
 
 
 class Friends:
@@ -60,8 +62,13 @@ class Friends:
         self._guessed_at = 0.0
         self._tried: deque[Codes] = deque(maxlen=100)
 
-    async def take_turn(self, *, is_hurried: bool) -> None:
-        """Make a guess if it is time. In a hurry, the friends give the plot more points."""
+    async def take_turn(self, *, is_hurried: bool, may_type: bool) -> None:
+        """Make a guess if it is time.
+
+        Args:
+            is_hurried: guess more often, to give the plot more points.
+            may_type: False keeps the board in place, since a typed guess pushes it up.
+        """
         pace_s = _HURRIED_PACE_S if is_hurried else _PACE_S
         if time.monotonic() < self._guessed_at + pace_s:
             return
@@ -72,7 +79,7 @@ class Friends:
         self._tried.append(guess)
         self._guessed_at = time.monotonic()
         friend = next(self._turns)
-        if friend is self._theo:
+        if friend is self._theo and may_type:
             message = await self._chat.send(friend, "".join(round_.theme.emoji_of(guess)))
             self._stopwatch.time_message("quiet", message)
         else:
@@ -84,7 +91,8 @@ class Friends:
             avoided.add(round_.secret)
         marks = mark_last(round_.clues, round_.secret)
         player = CasualPlayer(round_.keyboard, round_.size.places, round_.clues, marks, _rng)
-        return player.choose_guess(avoided) or make_probe(round_)
+        # If only the code fits the clues, the friends put its emoji into a wrong order.
+        return player.choose_guess(avoided) or _misplace(round_.secret)
 
     async def _tap_guess(self, friend: User, room: Room, round_: Round, guess: Codes) -> None:
         for code in guess:

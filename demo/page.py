@@ -35,6 +35,8 @@ from testbed.fake_telegram import FakeTelegram
 
 _SHOWN_MESSAGES: Final = 60
 _SAMPLE_S: Final = 0.5
+_TAPPING_S: Final = 15
+"""For this long after a press, you are probably still tapping a guess."""
 _START_TIMEOUT_MS: Final = 120_000
 """In Docker Compose, the bot starts at the same time as the demo."""
 
@@ -60,6 +62,7 @@ class Demo:
         self._you = telegram.user("Alex", language_code="en")
         self._chat = telegram.supergroup("Friday Friends", self._you)
         telegram.private(self._you)  # the bot posts the result of your daily there
+        self._pressed_at = 0.0
         self._stopwatch = Stopwatch(services)
         self._friends = Friends(services, self._chat, self._stopwatch)
         self._book_club = BackgroundChat(services, telegram, "Book Club", player_count=4)
@@ -78,7 +81,8 @@ class Demo:
         """Return the real Mini App, which lets you into your group's room without a login."""
         services = self._services
         account = Account(self._you.id, self._you.first_name)
-        room = await directory.register_room(services, ChatLocation(self._chat.id))
+        location = ChatLocation(self._chat.id, title=self._chat.title)
+        room = await directory.register_room(services, location)
         private_room = await directory.register_private_room(services, account)
         access = LocalAccess(room.id, private_room.id, account)
         return MiniApp(services, GuessIntake(services), access, key=secrets.token_bytes(32))
@@ -114,7 +118,10 @@ class Demo:
     async def _sample_quiet_room(self) -> None:
         """Time a guess in your room, or in the Book Club while yours has no running round."""
         if await self._is_playing():
-            await self._friends.take_turn(is_hurried=self._flood.seconds_left > 0)
+            is_flooding = self._flood.seconds_left > 0
+            are_you_tapping = time.monotonic() < self._pressed_at + _TAPPING_S
+            may_type = not is_flooding and not are_you_tapping
+            await self._friends.take_turn(is_hurried=is_flooding, may_type=may_type)
         else:
             await self._book_club.type_guesses(1, self._stopwatch, "quiet")
 
@@ -156,6 +163,7 @@ class Demo:
                 "waiting": queue.waiting,
                 "oldest_s": queue.oldest_ms / 1_000,
                 "ceiling": queue.ceiling,
+                "is_paused": queue.is_paused,
             },
         }
         return JSONResponse(state)
@@ -186,6 +194,7 @@ class Demo:
         message = self._chat.messages.get(action.message)
         if message is None or not action.text or action.text.startswith("https:"):
             return {"toast": "This button works only in the real Telegram."}
+        self._pressed_at = time.monotonic()
         press = await self._chat.press(self._you, message, data=action.text)
         if isinstance(callback_data.decode(action.text), callback_data.SubmitGuess):
             self._stopwatch.time_press("you", press)

@@ -3,6 +3,7 @@ import { drawPlot } from "./plot.js";
 const POLL_MS = 250;
 const TOAST_MS = 3_000;
 const MIN_BACKLOG = 30; // fewer guesses are just on their way
+const CURRENT_S = 12; // the friends guess more often than this
 const MINI_APP_URLS = { app: "app/", daily: "app/?tgWebAppStartParam=today" };
 const $ = (selector) => document.querySelector(selector);
 const input = $("form input");
@@ -46,7 +47,7 @@ frame.addEventListener("load", () => {
 function showToast(text) {
   const toast = document.createElement("p");
   toast.textContent = text;
-  $(".toasts").append(toast);
+  $(".toasts").replaceChildren(toast);
   setTimeout(() => toast.remove(), TOAST_MS);
 }
 
@@ -98,6 +99,12 @@ function drawEmojiKeyboard() {
   }
 }
 
+function typeEmoji(button) {
+  input.value += button.textContent;
+  // Enter then sends the guess. On a phone, the focus would open the keyboard.
+  if (matchMedia("(pointer: fine)").matches) input.focus();
+}
+
 function sendMessage(text) {
   act({ verb: "send", text });
   scrollToEnd();
@@ -114,28 +121,32 @@ async function pressButton(button) {
 
 // --- The flood
 
+function formatWait(wait) {
+  if (wait === undefined) return "–";
+  const decimals = wait.duration_s < 1 ? 2 : 1;
+  return `${wait.duration_s.toFixed(decimals)} s`;
+}
+
 function drawFigure(section, waits, note) {
   section.querySelector("p").textContent = note;
-  if (waits.length === 0) return;
-  const seconds = waits.at(-1).duration_s;
-  const decimals = seconds < 1 ? 2 : 1;
-  section.querySelector("strong").textContent = `${seconds.toFixed(decimals)} s`;
+  section.querySelector("strong").textContent = formatWait(waits.at(-1));
 }
 
 function describeQuietRoom({ is_playing: isPlaying, flood }) {
-  if (!isPlaying) return "Until you play, we measure another quiet room.";
-  if (flood.left_s) return "Rooms take turns, so you skip the backlog.";
+  if (!isPlaying) return "No round is running, so we time another quiet room.";
+  if (flood.waiting >= MIN_BACKLOG) return "Rooms take turns, so you skip the backlog.";
   return "Make a guess to see it in the plot.";
 }
 
-function describeFloodingRoom({ waiting, ceiling, left_s: leftS }) {
+function describeFloodingRoom({ waiting, ceiling, left_s: leftS, is_paused: isPaused }) {
+  if (isPaused) return "It is paused. Resume it in the console.";
   if (waiting >= MIN_BACKLOG) return `${waiting.toLocaleString("en")} guesses are waiting. Its ceiling is ${ceiling}.`;
-  return leftS ? `It keeps up. Its ceiling is ${ceiling}.` : "It is quiet now.";
+  return leftS ? `It has no backlog. Its ceiling is ${ceiling}.` : "It is quiet now.";
 }
 
 function labelFloodButton({ left_s: leftS, low_from: lowFrom }) {
   if (leftS) return `Flooding: ${Math.ceil(leftS)} s`;
-  return lowFrom ? "Flood it again" : "Flood it";
+  return lowFrom ? "Flood it again" : "Flood another room";
 }
 
 // Few of a backlog's guesses are timed, so its oldest guess gives the current figure.
@@ -147,8 +158,11 @@ function listWaits({ waits, flood, now }) {
 function drawFlood(state) {
   const { flood } = state;
   const waits = listWaits(state);
-  drawFigure($("#quiet-room"), waits.filter((wait) => wait.sender !== "flood"), describeQuietRoom(state));
-  drawFigure($("#flooding-room"), waits.filter((wait) => wait.sender === "flood"), describeFloodingRoom(flood));
+  const current = waits.filter((wait) => wait.scored_at > state.now - CURRENT_S);
+  const quietWaits = current.filter((wait) => wait.sender !== "flood");
+  const floodWaits = current.filter((wait) => wait.sender === "flood");
+  drawFigure($("#quiet-room"), quietWaits, describeQuietRoom(state));
+  drawFigure($("#flooding-room"), flood.is_paused ? [] : floodWaits, describeFloodingRoom(flood));
   drawPlot($("svg"), { ...state, waits });
   $("#flood").textContent = labelFloodButton(flood);
   $("#flood").ariaDisabled = flood.left_s > 0;
@@ -176,7 +190,7 @@ function onButton(selector, handle) {
 
 onButton("nav", (tab) => openTab(tab.value));
 onButton("#commands", (button) => sendMessage(button.textContent));
-onButton("#emoji", (button) => (input.value += button.textContent));
+onButton("#emoji", typeEmoji);
 onButton("#messages", pressButton);
 onButton("dialog", () => $("dialog").close());
 onButton("#down", scrollToEnd);

@@ -25,7 +25,7 @@ async def photograph(home: Path) -> None:
         keys = page.locator("#emoji button")
         await expect(keys).to_have_count(8)
         emoji = await keys.all_text_contents()
-        await page.get_by_role("button", name="Flood it").click()
+        await page.get_by_role("button", name="Flood another room").click()
 
         await wait_for_countdown(page, 25)
         await page.get_by_role("button", name="Mini App").click()

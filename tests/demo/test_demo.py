@@ -51,6 +51,9 @@ async def test_visitor_plays_a_round_in_the_chat_and_the_mini_app_and_then_the_d
 ) -> None:
     chat = page.get_by_role("log")
     miniapp = page.frame_locator("iframe")
+    await page.get_by_role("button", name="Mini App").click()
+    await expect(miniapp.locator("h1")).to_have_text("Friday Friends")
+    await page.get_by_role("button", name="Group").click()
     await expect(chat).not_to_contain_text("Round 1")
     await press(page, "Play")
     await expect(chat).to_contain_text("Round 1")
@@ -118,11 +121,11 @@ async def test_one_button_makes_the_flooding_room_wait_until_its_ceiling_is_back
 
     flooding = page.locator("#flooding-room")
     await expect(flooding).to_contain_text("quiet now")
-    await page.get_by_role("button", name="Flood it").click()
+    await page.get_by_role("button", name="Flood another room").click()
     await expect(flooding).to_contain_text("guesses are waiting. Its ceiling is 1.")
     await expect(page.locator("#quiet-room")).to_contain_text("another quiet room")
     await press(page, "Play")
-    await expect(page.locator("#quiet-room")).to_contain_text("Rooms take turns")
+    await expect(page.locator("#quiet-room")).not_to_contain_text("another quiet room")
     await wait_until(is_only_the_flood_slow, "only the flooding room waits", poll_ms=250)
     await expect(flooding).to_contain_text(re.compile("ceiling is 96|quiet now"))
 
