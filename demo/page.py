@@ -83,8 +83,7 @@ class Demo:
         account = Account(self._you.id, self._you.first_name)
         location = ChatLocation(self._chat.id, title=self._chat.title)
         room = await directory.register_room(services, location)
-        private_room = await directory.register_private_room(services, account)
-        access = LocalAccess(room.id, private_room.id, account)
+        access = LocalAccess(services, room.id, account)
         return MiniApp(services, GuessIntake(services), access, key=secrets.token_bytes(32))
 
     def build_app(self, miniapp: MiniApp) -> Starlette:
