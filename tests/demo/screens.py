@@ -40,7 +40,7 @@ async def photograph(home: Path) -> None:
 
         await page.emulate_media(color_scheme="dark")
         await page.get_by_role("button", name="Mini App").click()
-        await wait_for_countdown(page, 2)
+        await wait_for_countdown(page, 9)
         await page.screenshot(path=SCREENS / "demo-dark.png")
 
 
