@@ -72,7 +72,7 @@ class Demo:
     async def open_chats(self) -> None:
         """Add the bot to your group, and start rounds in the other two."""
         await self._chat.set_status(self._telegram.bot, "member")
-        await self._chat.wait_for("", timeout_ms=_START_TIMEOUT_MS)
+        await self._chat.wait_for("Welcome", timeout_ms=_START_TIMEOUT_MS)
         for other in (self._book_club, self._flooders):
             await other.open_round()
             await other.chat.wait_for("Round 1")

@@ -58,6 +58,8 @@ async def test_visitor_plays_a_round_in_the_chat_and_the_mini_app_and_then_the_d
     await press(page, "Play")
     await expect(chat).to_contain_text("Round 1")
     await check_with_axe(page)
+    await page.emulate_media(color_scheme="dark")
+    await expect(page.locator("body")).to_have_css("background-color", "rgb(21, 23, 27)")
     assert await page.evaluate(_READ_OVERFLOW) == [0, 0]
 
     await press(page, "The rules")
@@ -85,7 +87,7 @@ async def test_visitor_plays_a_round_in_the_chat_and_the_mini_app_and_then_the_d
     await expect(page.locator("circle.you")).to_have_count(1)
     await page.get_by_role("button", name="Mini App").click()
     await expect(miniapp.locator(".row", has_text="You")).to_have_count(1)
-    await guess_in_miniapp(page, secret[::-1])
+    await guess_in_miniapp(page, [secret[1]] * len(secret))  # no friend has tried a probe
     await expect(page.locator("circle.you")).to_have_count(2)
 
     await page.get_by_role("button", name="Group").click()
