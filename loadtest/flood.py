@@ -44,7 +44,8 @@ class Response(NamedTuple):
 def summarize_offers(offers: Sequence[Offer], ended_s: float) -> Flood:
     """Count the offers as of the flood's end. Call this once the bot has emptied its queues.
 
-    An update that reached the bot but was never scored counts as refused.
+    An update that reached the bot but was never answered counts as refused. That includes a press
+    that took effect too late for its toast.
     """
     scored = 0
     latencies_ms = []
