@@ -12,7 +12,6 @@ import { isClearable, isFull, scoredDraft, state } from "./state.js";
 import { clockText, percentOf, pointsText, text } from "./texts.js";
 
 const NOTICE_MS = 5_000;
-const SHORT_SEAL = 6; // hex digits
 const SHORT_NAME = 8; // letters
 
 export const LETTERS = "abcdefghijklmnop"; // of the buttons, for players with a keyboard
@@ -40,7 +39,6 @@ export function layOut() {
   clearStage();
   $("legend").replaceChildren(...legendElements());
   $("rules").replaceChildren(...rulesElements(state.round));
-  $("short-seal").textContent = `🔒 ${commitment.slice(0, SHORT_SEAL)}`;
   $("seal").lastChild.textContent = commitment;
   $("slots").replaceChildren(...worth.map(() => create("button", "")), create("output", ""));
   $("keyboard").replaceChildren(...keyboard.map(buttonElement));
