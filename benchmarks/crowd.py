@@ -166,7 +166,7 @@ class MiniApps:
 
     async def open(self, player: Player) -> None:
         """Follow the link below the board and keep reading the room's events."""
-        link = live_boards(player.chat)[-1].keyboard[-1][0]["url"]
+        link = live_boards(player.chat)[-1].keyboard[-1][-1]["url"]
         start = link.partition("?startapp=")[2]
         user = json.dumps({"id": player.user.id, "first_name": player.user.first_name})
         launch = sign({"user": user}, player.chat.telegram.token, auth_date=int(time.time()))

@@ -72,7 +72,7 @@ async def _guess_during_silence(chat: Chat, guess: str, proxy: Proxy, url: str) 
             await sql.execute(text("SELECT id FROM rounds FOR NO KEY UPDATE"))
             proxy.stall()
             await chat.send(chat.owner, guess)
-            wait_s = await _time(chat.wait_for("best so far"))
+            wait_s = await _time(chat.wait_for("%👑"))
             await other_worker.close()
     return wait_s
 
@@ -87,7 +87,7 @@ async def _guess_beside_lock(settings: Settings, chat: Chat, guess: str) -> dict
         await sql.execute(select(rounds).where(rounds.c.id == locked.id).with_for_update())
         for other, wrong in zip(others, wrong_guesses, strict=True):
             await asyncio.gather(chat.send(chat.owner, guess), other.send(chat.owner, wrong))
-            waits_s.append(await _time(other.wait_for("best so far")))
+            waits_s.append(await _time(other.wait_for("%👑")))
     return {_LOCK: waits_s[0], _LOCK_LATER: max(waits_s[1:])}
 
 

@@ -19,7 +19,7 @@ from engine.service.operators import actions
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.installation import Installation
 from testbed.room import OLGA
-from testbed.rounds import live_boards, read_round, start_round
+from testbed.rounds import list_keys, live_boards, read_round, start_round
 from testbed.waiting import wait_until
 
 _WEIGHTS: Final = (8, 3, 1)
@@ -70,7 +70,7 @@ async def _type(services: Services, settings: Settings, chats: dict[int, Chat]) 
 
     await actions.set_global_pause(services, OLGA, is_paused=True)
     for chat in chats.values():
-        probe = live_boards(chat)[-1].labels[0] * 6
+        probe = list_keys(live_boards(chat)[-1])[0] * 6
         for player in _create_players(chat) * (_BACKLOG // _PLAYERS):
             await chat.send(player, probe)
         await chat.telegram.updates.wait_until_acknowledged()
@@ -92,7 +92,7 @@ async def _tap(services: Services, chats: dict[int, Chat]) -> Counter[int]:
     for weight, chat in chats.items():
         board = live_boards(chat)[-1]
         for player in _create_players(chat) * (_BACKLOG // _PLAYERS):
-            press = await chat.press(player, board, board.labels[0])
+            press = await chat.press(player, board, list_keys(board)[0])
             presses.append((weight, press))
         await chat.telegram.updates.wait_until_acknowledged()
     await queue.resume_queue()

@@ -30,7 +30,7 @@ from benchmarks.crowd import PLAYERS_PER_GROUP, PRESS_INTERVAL_S, PRESSES_PER_GU
 from benchmarks.figure import Figure, compare
 from testbed.fake_telegram import Chat, FakeTelegram, Message
 from testbed.installation import Installation, find_baseline_python
-from testbed.rounds import live_boards
+from testbed.rounds import list_keys, live_boards
 from testbed.waiting import wait_until
 
 _GROUPS: Final = 200
@@ -137,7 +137,7 @@ async def _open_rounds(telegram: FakeTelegram) -> list[Chat]:
 
 
 def _draw_guess(board: Message) -> list[str]:
-    return random.sample(board.labels[:_KEYS], PRESSES_PER_GUESS - 1)
+    return random.sample(list_keys(board)[:_KEYS], PRESSES_PER_GUESS - 1)
 
 
 class _Tappers:

@@ -46,6 +46,7 @@ def _draw_bubble(message: Message, name: str) -> str:
     if message.reply_to:
         head += f"<cite>{escape(message.reply_to.text)}</cite>"
     text = _TIME.sub(r"\1", message.html) or escape(message.text)
+    text = text.replace("</blockquote>\n", "</blockquote>")  # a quote ends its line by itself
     text = _EMOJI.sub(r'<span class="emoji">\g<0></span>', text)
     clock = time.strftime("%H:%M", time.localtime(message.sent_ms / 1_000))
     return f'<article>{head}<span class="text">{text}</span><time>{clock}</time></article>'

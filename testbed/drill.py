@@ -20,7 +20,7 @@ from engine.store.tables import guesses
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.http_client import open_http
 from testbed.installation import PORT, Installation
-from testbed.rounds import live_boards, open_database, read_round, start_round, tap
+from testbed.rounds import list_keys, live_boards, open_database, read_round, start_round, tap
 from testbed.waiting import TIMEOUT_S, wait_until
 
 _PATIENCE_MS: Final = 60_000
@@ -111,7 +111,7 @@ class Drill:
 
 
 async def _tap_two_emoji(chat: Chat, user: User) -> None:
-    emoji = live_boards(chat)[-1].labels[:2]
+    emoji = list_keys(live_boards(chat)[-1])[:2]
     toast = await tap(chat, user, *emoji)
     assert all(each in toast for each in emoji)
 

@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from itertools import takewhile
 
 from bot.settings import Settings
+from bot.telegram.keyboards import IN_CODE_SIGN, RULED_OUT_SIGN
 from engine.game.model import Round
 from engine.store import rooms, rounds
 from engine.store.database import Database
@@ -34,6 +36,12 @@ def live_boards(chat: Chat) -> list[Message]:
         for message in chat.messages.values()
         if not message.is_deleted and "Guess" in message.labels
     ]
+
+
+def list_keys(board: Message) -> list[str]:
+    """Return the emoji on a board's keys, without their signs."""
+    keys = takewhile(lambda label: label != "⌫", board.labels)
+    return [key.rstrip(RULED_OUT_SIGN + IN_CODE_SIGN) for key in keys]
 
 
 async def tap(chat: Chat, user: User, *labels: str) -> str:

@@ -18,7 +18,7 @@ from telegram.error import ChatMigrated, InvalidToken, TelegramError
 from bot.errors import UnknownTokenError
 from bot.settings import Settings
 from bot.telegram.api import NO_LINK_PREVIEW, AiohttpRequest, open_bot
-from bot.telegram.keyboards import build_round_keyboard
+from bot.telegram.keyboards import build_board_keyboard
 from bot.telegram.links import miniapp_link
 from bot.telegram.members import is_in_chat
 from bot.texts.operators import format_title
@@ -170,7 +170,7 @@ class _ChatCheck:
         miniapp_url = None
         if self._settings.public_url and self._bot.bot.has_main_web_app:
             miniapp_url = miniapp_link(self._bot.username, self._settings.signing_key, room_id)
-        return build_round_keyboard(renderer, room_id, board.round, board.keyboard, miniapp_url)
+        return build_board_keyboard(renderer, room_id, board, miniapp_url)
 
     @contextmanager
     def _step(self, action: str, fallback_remedy: str = _CHECK_NETWORK) -> Iterator[None]:
@@ -230,11 +230,10 @@ def _build_sample_boards() -> tuple[Board, Board]:
         state="open",
         deadline_ms=time.time_ns() // 1_000_000 + _ROUND_MS,
         remaining_ms=_ROUND_MS,
-        best=(),
         latest=(),
         guesses=0,
     )
     codes = drawn.secret[::-1]
     points = rules.count_points(drawn.secret, codes)
     guess = ScoredGuess(theme.emoji_of(codes), points, "Test", PlayerId(PLAYER + _INVALID_ID))
-    return board, replace(board, best=(guess,), latest=(guess,), guesses=1)
+    return board, replace(board, best=guess, latest=(guess,), guesses=1)

@@ -1,43 +1,50 @@
 """Renders the board of an open round.
 
-It has eleven lines, so that its buttons don't move while players tap: the title, the task, the
-clues, and the latest guesses. Tips fill the lines that are not needed yet. A board grows only if
-its answers and clues don't fit.
+An edit must not move the buttons while players tap, so the board keeps its size. It has nine lines:
+the title, the task, tips, the marked guess with its marks, the best guess and the latest guesses.
+Tips fill the lines that are not needed yet. The task is wider than any guess, so it sets the width.
+A board grows only if it answers more guesses than it has room for.
 """
 
 from collections.abc import Sequence
 from typing import Final
 
 from bot.texts import daily, settings_menu
-from bot.texts.names import cut, name_html
+from bot.texts.names import cut_to_width, name_html
 from bot.texts.translator import Translator, code
 from engine.game.messages import ScoredGuess
 from engine.game.rules import is_probe
 from engine.service.play.views import Board
 
-_LINES: Final = 11
-MAX_NAME_ON_BOARD: Final = 9
-"""In graphemes. A wrapped line shifts the buttons, and players tap the wrong one."""
-_MAX_EMOJI_AFTER_LABEL: Final = 5
-"""A longer list of emoji needs a line of its own on a small phone."""
+_FLEXIBLE_LINES: Final = 5
+"""For tips and guesses. The other lines are the title, the task and the quoted block."""
+_LINE_PX: Final = 205
+"""The width of a guess's line without its score, on a phone that is 360 px wide."""
+_EMOJI_PX: Final = 21
+_QUOTE_PX: Final = 19
+_CLOCK_PX: Final = 40
+"""Telegram draws a message's time at the end of its last line, or adds a line for it."""
 
 
 def render_board(
     translator: Translator,
     board: Board,
     latest: Sequence[ScoredGuess],
-    heading: str,
     summary: Sequence[str] = (),
 ) -> str:
-    """``heading`` stands above the ``latest`` guesses, and a flood's ``summary`` below them."""
-    task = translator.text("board_task", **translator.describe_size(board.size))
-    head = [_render_title(translator, board), task]
-    foot = [*_list_latest(translator, board, latest, heading), *summary]
-    free_lines = _LINES - len(head) - len(foot)
-    clues = _list_clues(translator, board, latest, free_lines)
-    spare_lines = max(free_lines - len(clues), 0)
-    tips = _list_tips(translator, board)[:spare_lines]
-    lines = [*head, *tips, *clues, *foot]
+    """``latest`` has the newest guess last. A flood's ``summary`` stands above the guesses."""
+    listed = _choose_guesses(board, latest)
+    guesses = [*summary, *_list_guesses(translator, board, listed)]
+    tips = _list_tips(translator, board, listed, max(_FLEXIBLE_LINES - len(guesses), 0))
+    lines = [
+        _render_title(translator, board),
+        translator.text("board_task", **translator.describe_size(board.size)),
+        *tips,
+        _render_block(translator, board),
+        *guesses,
+    ]
+    if translator.guess_by == "letters":
+        lines += daily.list_ruled_out(translator, board)
     if board.pause is not None:  # nobody taps now, so the buttons may move
         lines.append(settings_menu.render_pause(translator, board.pause))
     return "\n".join(lines)
@@ -51,75 +58,84 @@ def _render_title(translator: Translator, board: Board) -> str:
     return f"{title} · {translator.text(f'board_{board.state}', time=time)}"
 
 
-def _list_latest(
-    translator: Translator, board: Board, latest: Sequence[ScoredGuess], heading: str
-) -> list[str]:
+def _choose_guesses(board: Board, latest: Sequence[ScoredGuess]) -> list[ScoredGuess]:
+    """Return the guesses below the block: the latest ones, and above them the best one."""
     if not latest:
-        return ["", translator.text("board_empty")]
-    newest, *older = latest
-    lines = [heading, _render_guess(translator, newest, name_tag="b")]
-    lines += [_render_guess(translator, guess) for guess in older]
-    if any(is_probe(guess.emoji) and guess.points > board.best[0].points for guess in latest):
-        lines.append(translator.text("board_probe"))
-    return lines
+        return []
+    *older, newest = latest
+    if board.best is not None and not any(_is_same(guess, board.best) for guess in latest):
+        older.insert(0, board.best)
+    unmarked = [guess for guess in older if not _is_same(guess, board.marked)]
+    return [*unmarked, newest]
 
 
-def _render_guess(translator: Translator, guess: ScoredGuess, name_tag: str = "i") -> str:
+def _is_same(guess: ScoredGuess, other: ScoredGuess | None) -> bool:
+    return other is not None and (guess.player, guess.emoji) == (other.player, other.emoji)
+
+
+def _render_block(translator: Translator, board: Board) -> str:
+    """Quote the marked guess and its marks. Until there are any, the block announces them."""
+    marked = board.marked
+    if marked is None:
+        return f"<blockquote>{translator.text('board_stuck')}</blockquote>"
+    is_best = _is_same(marked, board.best)
+    guess = _render_guess(translator, marked, has_crown=is_best, reserved_px=_QUOTE_PX)
+    return f"<blockquote>{guess}\n{daily.draw_marks(marked.marks)}</blockquote>"
+
+
+def _list_guesses(translator: Translator, board: Board, listed: Sequence[ScoredGuess]) -> list[str]:
+    if not listed:
+        return [translator.text("board_empty")]
+    crowned = _find_crowned(board, listed)
+    *older, newest = listed
+    lines = [
+        _render_guess(translator, guess, has_crown=index == crowned)
+        for index, guess in enumerate(older)
+    ]
+    last_line = _render_guess(
+        translator, newest, has_crown=crowned == len(older), reserved_px=_CLOCK_PX, tag="b"
+    )
+    return [*lines, last_line]
+
+
+def _find_crowned(board: Board, listed: Sequence[ScoredGuess]) -> int | None:
+    """Return the index of the best guess, unless the block has it. A repeat gets no crown."""
+    if board.best is None or _is_same(board.best, board.marked):
+        return None
+    return [_is_same(guess, board.best) for guess in listed].index(True)
+
+
+def _render_guess(
+    translator: Translator,
+    guess: ScoredGuess,
+    *,
+    has_crown: bool,
+    reserved_px: int = 0,
+    tag: str = "i",
+) -> str:
+    """Shorten the name, so that the line doesn't wrap. A guess without points gets no crown."""
+    crown = "👑" if has_crown and guess.points else ""
+    free_px = _LINE_PX - reserved_px - _EMOJI_PX * (len(guess.emoji) + len(crown))
+    name = name_html(cut_to_width(guess.name, free_px), tag)
     score = translator.render_score(guess.points, len(guess.emoji))
-    name = name_html(cut(guess.name, MAX_NAME_ON_BOARD), name_tag)
-    return f"{code(guess.emoji)} <b>{score}</b> {name}"
+    return f"{code(guess.emoji)} <b>{score}</b>{crown or ' '}{name}"
 
 
-def _list_clues(
-    translator: Translator, board: Board, latest: Sequence[ScoredGuess], free_lines: int
+def _list_tips(
+    translator: Translator, board: Board, listed: Sequence[ScoredGuess], limit: int
 ) -> list[str]:
-    """List the best guess, the marked guess with its marks, and the emoji that are ruled out.
-
-    Free lines go to the legend of the marks, and then to the next best guesses.
-    """
-    ruled_out = _list_ruled_out(translator, board)
-    if len(latest) == 1:  # the round's only guess needs no second line
-        return ruled_out
-    marked = board.marked.emoji if board.marked else None
-    required = {guess for guess in board.best if guess.emoji == marked}
-    required.update(board.best[:1])
-    spare_lines = free_lines - len(required) - len(ruled_out)
-    marks = _list_marks(translator, board, has_room=spare_lines > 1)
-    spare_lines = max(spare_lines - len(marks), 0)
-    listed = {guess.emoji for guess in (*required, *latest)}
-    next_best = [guess for guess in board.best if guess.emoji not in listed]
-    shown = required.union(next_best[:spare_lines])
-    lines = []
-    for guess in board.best:
-        if guess in shown:
-            lines.append(_render_guess(translator, guess))
-        if guess.emoji == marked:
-            lines += marks
-    return lines + ruled_out
-
-
-def _list_marks(translator: Translator, board: Board, *, has_room: bool) -> list[str]:
-    if board.marked is None:
-        return []
-    marks = daily.draw_marks(board.marked.marks)
-    return [marks, translator.text("marks_legend")] if has_room else [marks]
-
-
-def _list_ruled_out(translator: Translator, board: Board) -> list[str]:
-    if not board.ruled_out:
-        return []
-    if len(board.ruled_out) <= _MAX_EMOJI_AFTER_LABEL:
-        return [translator.text("ruled_out", emoji=code(board.ruled_out))]
-    return [translator.text("ruled_out", emoji="").strip(), code(board.ruled_out)]
-
-
-def _list_tips(translator: Translator, board: Board) -> list[str]:
-    """List the tips, the most useful first."""
+    """List the most useful tips. Those that explain the guesses below stand next to them."""
+    remarks = []
+    best_points = board.best.points if board.best else 0
+    if any(is_probe(guess.emoji) and guess.points > best_points for guess in listed):
+        remarks.append(translator.text("board_probe"))
+    if board.marked is not None:
+        remarks.append(translator.text("marks_legend"))
     size = translator.describe_size(board.size)
-    legend = translator.text("marks_legend")
-    tips = translator.text("board_tips", **size, legend=legend).split("\n")
-    if board.marked is not None:  # the legend stands below the marks
-        tips = [tip for tip in tips if tip != legend]
-    if translator.guess_by == "letters":  # a terminal has no buttons, and says what to type
-        return [] if board.best else tips
-    return [translator.text(f"how_to_guess_{translator.guess_by}", **size), *tips]
+    general = translator.text("board_tips", **size).split("\n")
+    if translator.guess_by != "letters":
+        general.insert(0, translator.text(f"how_to_guess_{translator.guess_by}", **size))
+    elif listed:  # a terminal has no buttons that could move
+        general = []
+    remarks = remarks[:limit]
+    return [*general[: limit - len(remarks)], *remarks]

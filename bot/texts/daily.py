@@ -1,6 +1,6 @@
 """Renders the daily: a player's board and result, and a group's standings and digest."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from itertools import groupby
 from typing import Final
 
@@ -32,12 +32,14 @@ def render_marked_guess(translator: Translator, guess: ScoredGuess) -> str:
 
 
 def render_board(translator: Translator, board: Board, day: int) -> str:
+    """The task stays on the board, because it sets the width of the buttons."""
     title = f"{board.theme.emoji[0]} <b>{render_title(translator, day)}</b>"
     size = board.size
-    if not board.best:
+    task = translator.text("daily_task", places=size.places, emoji_count=size.emoji)
+    if not board.latest:
         lines = [
             f"{title} · {translator.text('guesses', size.max_guesses)}",
-            translator.text("daily_task", places=size.places, emoji_count=size.emoji),
+            task,
             translator.text("daily_marks"),
             "",
             translator.text("daily_empty"),
@@ -46,19 +48,18 @@ def render_board(translator: Translator, board: Board, day: int) -> str:
             lines.append(translator.text("how_to_guess_message", places=size.places))
         return "\n".join(lines)
     progress = translator.text("daily_progress", number=board.guesses, total=size.max_guesses)
-    lines = [f"{title} · {progress}"]
-    lines += [render_marked_guess(translator, guess) for guess in board.best]
-    absent = _list_absent(board.best)
-    if absent:
-        lines.append(translator.text("ruled_out", emoji=code(absent)))
+    lines = [f"{title} · {progress}", task]
+    lines += [render_marked_guess(translator, guess) for guess in board.latest]
+    if translator.guess_by == "letters":
+        lines += list_ruled_out(translator, board)
     return "\n".join(lines)
 
 
-def _list_absent(guesses: Sequence[ScoredGuess]) -> list[str]:
-    marks: dict[str, Mark] = {}
-    for guess in guesses:
-        marks.update(zip(guess.emoji, guess.marks, strict=True))
-    return [emoji for emoji, mark in marks.items() if mark is Mark.ABSENT]
+def list_ruled_out(translator: Translator, board: Board) -> list[str]:
+    """Return the line for a terminal, which has no keys to show this."""
+    if not board.ruled_out:
+        return []
+    return [translator.text("ruled_out", emoji=code(board.ruled_out))]
 
 
 def render_title(translator: Translator, day: int) -> str:

@@ -93,7 +93,7 @@ function drawMessages(messages) {
 function drawEmojiKeyboard() {
   const board = [...list.querySelectorAll(".buttons:has(.success)")].at(-1);
   const labels = [...(board?.querySelectorAll("button") ?? [])].map((button) => button.textContent);
-  const emoji = labels.filter((label) => /^\p{Extended_Pictographic}\uFE0F?$/u.test(label));
+  const emoji = labels.slice(0, labels.indexOf("⌫")).map((label) => label.replace(/[✓✕]/, ""));
   if ($("#emoji").textContent !== emoji.join("")) {
     $("#emoji").innerHTML = emoji.map((each) => `<button>${each}</button>`).join("");
   }

@@ -314,14 +314,15 @@ class Chat:
     ) -> Press:
         """Press a button by its label, or a removed button by its callback data.
 
+        The label may leave out the last character, such as the sign on a key.
         With ``is_expired``, the query can no longer be answered. With ``is_old``, the query has
         only a stub of the message. Without ``has_message``, it has no message at all.
         With ``is_inline``, it has only the ID of an inline message.
         """
         if not data:
-            found = [
-                button for row in message.keyboard for button in row if button["text"] == label
-            ]
+            buttons = list(itertools.chain(*message.keyboard))
+            found = [button for button in buttons if button["text"] == label]
+            found += [button for button in buttons if button["text"][:-1] == label]
             if not found:
                 raise ValueError(
                     f"no button of message {message.id} says {label!r}, only {message.labels}"

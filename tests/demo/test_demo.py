@@ -62,7 +62,7 @@ async def test_visitor_plays_a_round_in_the_chat_and_the_mini_app_and_then_the_d
     await expect(page.locator("body")).to_have_css("background-color", "rgb(21, 23, 27)")
     assert await page.evaluate(_READ_OVERFLOW) == [0, 0]
 
-    await press(page, "The rules")
+    await press(page, "Rules")
     alert = page.get_by_role("dialog")
     await expect(alert).to_contain_text("Find 4 of")
     await alert.get_by_role("button", name="OK").click()

@@ -68,7 +68,7 @@ async def test_board_is_sent_edited_and_deleted_beside_a_game_that_stays_unchang
         "ok       deleted the board",
     ]
     assert "Be the first" in sent.text
-    assert "Last guess" in edited.text
+    assert "%👑" in edited.text
     assert sent.message.is_silent
     assert sent.message.is_deleted
     telegram.assert_clean()

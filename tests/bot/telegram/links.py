@@ -32,7 +32,7 @@ def launch_data(telegram: FakeTelegram, user: User, *, bot: str = "", age_s: int
 async def read_link(group: Chat) -> str:
     """What follows ``startapp=`` in the button under a round."""
     message = await group.wait_for("Round 1")
-    link: str = message.keyboard[-1][0]["url"]
+    link: str = message.keyboard[-1][-1]["url"]
     address, _, start = link.partition("?startapp=")
     assert address == "https://t.me/codemojex_bot"
     return start

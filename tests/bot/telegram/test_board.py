@@ -120,7 +120,7 @@ async def test_tapped_guess_brings_the_board_down_after_talk_but_not_too_often(
         await tap(group, player, *[label] * 4, "Guess")
         await group.wait_for(label * 4)
 
-    await talk(group, 6)
+    await talk(group, 3)
     await guess_by_taps(ben, first.labels[0])
     monkeypatch.setattr(posts, "_MOVE_MS", 0)
     await group.send(ana, "/top")
@@ -129,7 +129,7 @@ async def test_tapped_guess_brings_the_board_down_after_talk_but_not_too_often(
     await guess_by_taps(ana, first.labels[1])
     await wait_until(lambda: first.is_deleted, "the board has moved")
     (second,) = live_boards(group)
-    await talk(group, 5)
+    await talk(group, 2)
     await guess_by_taps(ben, first.labels[2])
     assert live_boards(group) == [second]
 

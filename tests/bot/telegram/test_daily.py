@@ -32,7 +32,8 @@ async def test_member_solves_the_code_alone_and_the_group_sees_no_spoiler(
     assert marks in toast
     board = await private.wait_for("1 of 6 guesses")
     assert marks in board.text
-    assert f"Not in the code: \u200e{absent}" in board.text
+    signed = {label for label in board.labels if label[-1] in "✓✕"}
+    assert signed == {f"{absent}✕", *(f"{emoji}✓" for emoji in secret[1:])}
     await tap(private, ben, *secret, "Guess")
     over = await private.wait_for("in 2 guesses!")
     await wait_until(lambda: not live_boards(private), "the board is gone")

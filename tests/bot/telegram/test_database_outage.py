@@ -28,5 +28,5 @@ async def test_guess_is_answered_although_a_silent_connection_locks_its_round(
             await other_worker.execute("BEGIN; SELECT id FROM rounds FOR NO KEY UPDATE")
             proxy.stall()
             await group.send(ana, wrong)
-            await group.wait_for("best so far")
+            await group.wait_for("%👑")
             other_worker.terminate()

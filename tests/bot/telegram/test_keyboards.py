@@ -1,13 +1,17 @@
+from dataclasses import replace
+
 import pytest
 
 from bot.settings import Settings
-from bot.telegram.keyboards import build_round_keyboard
+from bot.telegram.keyboards import build_board_keyboard
 from bot.texts.render import Renderer
 from engine.game.rules import ALL_SIZES
-from engine.game.themes import THEMES
-from engine.ids import RoomId, RoundId
+from engine.ids import RoomId
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.rounds import read_round, start_round
+from tests.bot.texts.boards import build_empty_board
+
+_ROOM = RoomId("ROM00000000001")
 
 
 @pytest.mark.parametrize(
@@ -15,12 +19,21 @@ from testbed.rounds import read_round, start_round
     [("easy", [4, 4]), ("daily-5", [5, 5]), ("normal", [6, 6]), ("classic", [6, 5, 5])],
 )
 def test_keys_are_spread_evenly_with_at_most_six_in_a_row(size: str, widths: list[int]) -> None:
-    emoji = THEMES["fruits"].emoji[: ALL_SIZES[size].emoji]
-    room_id = RoomId("ROM00000000001")
-    keyboard = build_round_keyboard(Renderer(), room_id, RoundId("RND00000000001"), emoji, None)
-    *keys, _actions, _links = keyboard.inline_keyboard
+    board = build_empty_board(ALL_SIZES[size])
+    *keys, tools = build_board_keyboard(Renderer(), _ROOM, board, "https://a").inline_keyboard
     assert [len(row) for row in keys] == widths
-    assert tuple(key.text for row in keys for key in row) == emoji
+    assert tuple(key.text for row in keys for key in row) == board.keyboard
+    assert [tool.text for tool in tools] == ["⌫", "Guess", "Mine", "Rules", "App"]
+
+
+def test_keys_have_a_sign_for_what_is_known_and_no_colour_of_a_mark() -> None:
+    board = replace(build_empty_board(ALL_SIZES["easy"]), ruled_out=("🍎",), in_code=("🍐",))
+    keys = build_board_keyboard(Renderer(), _ROOM, board, None).inline_keyboard[0][:3]
+    assert [(key.text, key.style) for key in keys] == [
+        ("🍎✕", "danger"),
+        ("🍐✓", None),
+        ("🍊", None),
+    ]
 
 
 @pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)

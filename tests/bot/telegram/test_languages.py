@@ -35,11 +35,11 @@ async def test_group_uses_the_admin_language_and_toasts_use_the_player_language(
     await group.wait_for("¡Haz el primer intento!")
     round_ = await read_round(bot, group)
     one, *others = round_.theme.emoji_of(round_.keyboard)[:4]
-    assert await read_toast(group, ivan, "Probar") == "Сначала выбери 4 эмодзи"
+    assert await read_toast(group, ivan, "Enviar") == "Сначала выбери 4 эмодзи"
     for emoji in (one, one, one):
         await read_toast(group, ivan, emoji)
-    assert "Проверить?" in await read_toast(group, ivan, others[0])
-    assert await read_toast(group, lucia, "Probar") == "Primero toca 4 emojis"
+    assert "Ввод?" in await read_toast(group, ivan, others[0])
+    assert await read_toast(group, lucia, "Enviar") == "Primero toca 4 emojis"
     menu = await open_menu(group, lucia)
     await choose(menu, lucia, "Idioma")
     assert "только админы" in await read_toast(group, ivan, "Русский")
@@ -48,7 +48,7 @@ async def test_group_uses_the_admin_language_and_toasts_use_the_player_language(
     await group.wait_for("Раунд 1")
     for emoji in round_.theme.emoji_of(round_.secret):
         await read_toast(group, lucia, emoji)
-    assert "¡Lo descifraste!" in await read_toast(group, lucia, "Проверь")
+    assert "¡Lo descifraste!" in await read_toast(group, lucia, "Ввод")
     await group.wait_for("Код разгадан!")
 
 
@@ -95,4 +95,4 @@ async def test_taps_follow_a_change_of_language_at_once(
     emoji = live_boards(group)[-1].labels
     await tap(group, ana, *emoji[:3])
     await choose(await open_menu(telegram.private(ana), ana), ana, "Language", "Русский")
-    assert "Проверить?" in await tap(group, ana, emoji[3])
+    assert "Ввод?" in await tap(group, ana, emoji[3])

@@ -3,26 +3,31 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from dataclasses import replace
+from itertools import product
 from typing import Final
 
 import pytest
 from playwright.async_api import Page
 
-from bot.telegram.keyboards import build_round_keyboard
+from bot.telegram.keyboards import build_board_keyboard
 from bot.texts.render import Renderer
 from bot.texts.translations import TRANSLATIONS
 from engine.game.rules import SIZES
 from engine.ids import RoomId
+from engine.service.play.views import Board
 from testbed.browser import open_browser
 from testbed.fake_telegram import Chat, Message, User
 from testbed.fake_telegram.text import parse_html
 from tests.bot.telegram.phone import BIG, SMALL, show_chat
-from tests.bot.texts.boards import build_boards
+from tests.bot.texts.boards import build_boards, build_empty_board
 
 _HAS_ROBOTO: Final = "new FontFace('trial', 'local(Roboto)').load().then(() => true, () => false)"
-_LIST_WRAPPED: Final = """all => all
-    .filter(each => each.getBoundingClientRect().height > 1.5 * 21)
+_LIST_CUT: Final = """all => all
+    .filter(each => each.scrollWidth > each.clientWidth)
     .map(each => each.textContent)"""
+_SMALL_CHAT_HEIGHT: Final = 510
+"""Between the header and the composer of a small phone, in pixels."""
 
 
 @pytest.fixture
@@ -62,34 +67,40 @@ def create_bot_message(chat: Chat, html: str) -> Message:
     return message
 
 
-async def test_fullest_board_fits_between_header_and_composer_of_a_small_phone(
-    page: Page, group: Chat, ana: User
-) -> None:
-    await skip_without_roboto(page)
-    *_, board = build_boards(SIZES["classic"])
-    room_id = RoomId("ROM00000000000")
-    for language in TRANSLATIONS:
-        renderer = Renderer(language)
-        keyboard = build_round_keyboard(renderer, room_id, board.round, board.keyboard, "https://a")
-        message = create_bot_message(group, renderer.render_board(board))
-        message.keyboard = [[key.to_dict() for key in row] for row in keyboard.inline_keyboard]
-        await show_chat(page, [message], ana, SMALL)
-        assert await measure(page, "section", "top") >= await measure(page, "header", "bottom")
+def create_board(chat: Chat, board: Board, renderer: Renderer) -> Message:
+    keyboard = build_board_keyboard(renderer, RoomId("ROM00000000000"), board, "https://a")
+    message = create_bot_message(chat, renderer.render_board(board))
+    message.keyboard = [[key.to_dict() for key in row] for row in keyboard.inline_keyboard]
+    return message
 
 
-async def test_no_line_of_a_board_wraps_on_a_small_phone(
-    page: Page, group: Chat, ana: User
-) -> None:
-    """A line that wraps moves the buttons while players tap."""
+async def test_board_keeps_its_size_and_no_label_is_cut(page: Page, group: Chat, ana: User) -> None:
+    """A change of size moves the buttons while players tap."""
     await skip_without_roboto(page)
-    lines = set()
-    for language in TRANSLATIONS:
-        lines.add(Renderer(language).text("board_probe"))
-        for renderer in (Renderer(language), Renderer(language, "reply")):
-            for board in build_boards(SIZES["classic"]):
-                lines.update(renderer.render_board(board).split("\n"))
-    await show_chat(page, [create_bot_message(group, line) for line in sorted(lines)], ana, SMALL)
-    assert await page.locator(".text").evaluate_all(_LIST_WRAPPED) == []
+    for language, size in product(TRANSLATIONS, SIZES.values()):
+        boards = [create_board(group, board, Renderer(language)) for board in build_boards(size)]
+        boards.append(create_board(group, build_empty_board(size), Renderer(language, "reply")))
+        for screen in (SMALL, BIG):
+            await show_chat(page, boards, ana, screen)
+            assert len(set(await measure(page, "section", "width"))) == 1, (language, size)
+            (height,) = set(await measure(page, "section", "height"))
+            assert height < _SMALL_CHAT_HEIGHT
+            assert await page.locator("button").evaluate_all(_LIST_CUT) == []
+
+
+@pytest.mark.parametrize("size", SIZES)
+async def test_typist_sees_the_score_and_on_a_big_phone_also_the_marks(
+    page: Page, group: Chat, ana: User, size: str
+) -> None:
+    """The board is edited above the guess, and the phone's keyboard is open."""
+    await skip_without_roboto(page)
+    _empty, first, *_, last = build_boards(SIZES[size])
+    board = replace(last, best=first.best)  # after probes, the best guess needs a line of its own
+    typed = group.create_message(ana, "".join(board.latest[-1].emoji))
+    messages = [create_board(group, board, Renderer()), typed]
+    for screen, selector in ((SMALL, ".text b >> nth=-1"), (BIG, "blockquote")):
+        await show_chat(page, messages, ana, screen, has_keyboard=True)
+        assert await measure(page, selector, "top") >= await measure(page, "header", "bottom")
 
 
 async def skip_without_roboto(page: Page) -> None:

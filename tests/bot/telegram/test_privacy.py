@@ -36,9 +36,9 @@ async def test_deleted_player_leaves_no_trace_in_sql_or_redis(
     async with run_bot() as bot:
         _, wrong = await start_round(bot, group, zelda)
         await group.send(zelda, wrong)
-        await group.wait_for("best so far")
+        await group.wait_for("%👑")
         await group.send(ana, wrong)
-        await group.wait_for("tried before")
+        await group.wait_for(f"{ana.first_name}\u2069")
         round_ = await read_round(bot, group)
         await tap(group, zelda, *round_.theme.emoji_of(round_.secret), "Guess")
         await group.wait_for("Zelda\u2069 cracked it!")
@@ -49,7 +49,7 @@ async def test_deleted_player_leaves_no_trace_in_sql_or_redis(
         await choose(await open_menu(private, zelda), zelda, "Language", "English")
         _, wrong = await start_round(bot, private, zelda)
         await private.send(zelda, wrong)
-        await private.wait_for("best so far")
+        await private.wait_for("%👑")
         async with open_database(bot) as database:
             async with database.reading() as sql:
                 player = await players.find(sql, zelda.id)

@@ -23,7 +23,7 @@ async def test_guesses_can_be_typed_in_groups_without_a_visit_to_botfather(
         assert "make me an admin" not in (await group.wait_for("Welcome")).text
         _, wrong = await start_round(bot, group, ana)
         await group.send(ana, wrong)
-        await group.wait_for("best so far")
+        await group.wait_for("%👑")
     telegram.assert_clean()
 
 
@@ -58,7 +58,7 @@ async def test_profile_and_leaderboard_are_answered_in_the_chat(
     async with run_bot() as bot:
         _, wrong = await start_round(bot, group, ana)
         await group.send(ana, wrong)
-        await group.wait_for("best so far")
+        await group.wait_for("%👑")
         for command, answer in answers.items():
             request = await group.send(ana, command)
             assert (await group.wait_for(answer)).reply_to is request

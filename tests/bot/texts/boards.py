@@ -2,45 +2,65 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import Iterator
 from dataclasses import replace
-from itertools import islice, permutations, product
+from itertools import cycle, islice
 from typing import Final
 
-from engine.game.messages import MarkedGuess, ScoredGuess
-from engine.game.rules import Mark, Size
+from bot.terminal.friends import CasualPlayer
+from engine.game.clues import Clues, add_guess, mark_last
+from engine.game.messages import ScoredGuess
+from engine.game.rules import Size, count_points
 from engine.game.themes import THEMES
 from engine.ids import PlayerId, RoundId
-from engine.service.play.views import BOARD_ROWS, LATEST_ROWS, Board
+from engine.service.play.views import LATEST_ROWS, Board
 
 MAX_LINE: Final = 36
 """In characters. Longer board lines wrap on a phone, which shifts the buttons mid-tap."""
+_NAMES: Final = ("Ana", "Wilhelmine A", "Theo", "Александра", "山田太郎さん")
+_MAX_GUESSES: Final = 25
 
 
-def build_boards(size: Size) -> Iterator[Board]:
-    """Yield an empty board, then fuller ones. The marked guess is always the worst."""
-    emoji = THEMES["fruits"].emoji[: size.emoji]
-    empty = Board(
+def build_empty_board(size: Size) -> Board:
+    return Board(
         round=RoundId("RND00000000000"),
         number=12,
         size=size,
         theme=THEMES["fruits"],
-        keyboard=emoji,
+        keyboard=THEMES["fruits"].emoji[: size.emoji],
         state="open",
         deadline_ms=1,
         remaining_ms=600_000,
-        best=(),
         latest=(),
         guesses=0,
     )
-    yield empty
-    guesses = []
-    for number, row in enumerate(islice(permutations(emoji, size.places), BOARD_ROWS + 1)):
-        guesses.append(ScoredGuess(row, 300 - 20 * number, "Wilhelmine A", PlayerId("PLR1")))
-    for count, absent in product(range(1, len(guesses) + 1), range(size.emoji - size.places + 1)):
-        best = tuple(guesses[:count])
-        board = replace(empty, best=best, latest=best[::-1][:LATEST_ROWS], ruled_out=emoji[:absent])
-        yield board
-        if count > 1:
-            marked = MarkedGuess(best[-1].emoji, (Mark.ELSEWHERE,) * size.places)
-            yield replace(board, marked=marked)
+
+
+def build_boards(size: Size, seed: int = 0) -> Iterator[Board]:
+    """Yield the empty board, and then the board after each guess of a round of casual players."""
+    rng = random.Random(seed)
+    board = build_empty_board(size)
+    secret = tuple(rng.sample(board.keyboard, size.places))
+    clues = Clues()
+    tried: dict[tuple[str, ...], ScoredGuess] = {}
+    yield board
+    for name in islice(cycle(_NAMES), _MAX_GUESSES):
+        marks = mark_last(clues, secret)
+        player = CasualPlayer(board.keyboard, size.places, clues, marks, rng)
+        emoji = player.choose_guess(avoided={secret, *tried})
+        if emoji is None:
+            return
+        tried[emoji] = ScoredGuess(emoji, count_points(secret, emoji), name, PlayerId(name))
+        clues = add_guess(clues, secret, emoji)
+        marked = None
+        if clues.marked:
+            marked = replace(tried[clues.last_marked], marks=mark_last(clues, secret))
+        yield replace(
+            board,
+            latest=tuple(tried.values())[-LATEST_ROWS:],
+            best=tried.get(clues.best),
+            marked=marked,
+            ruled_out=tuple(clues.ruled_out),
+            in_code=tuple(set(secret).intersection(set().union(*clues.marked))),
+        )

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from bot.texts.names import clean_name, name_html
+from bot.texts.names import clean_name, cut_to_width, name_html
 
 
 @pytest.mark.parametrize(
@@ -23,6 +23,19 @@ from bot.texts.names import clean_name, name_html
 )
 def test_name_is_short_and_visible(first: str, last: str | None, shown: str) -> None:
     assert clean_name(first, last, 990_042) == shown
+
+
+@pytest.mark.parametrize(
+    ("name", "shown"),
+    [
+        ("Ana B.", "Ana B."),
+        ("Mira Smith", "Mira"),
+        ("Wilhelmine", "Wilhel…"),
+        ("山田太郎さん", "山田太…"),
+    ],
+)
+def test_name_is_cut_to_a_width(name: str, shown: str) -> None:
+    assert cut_to_width(name, 62) == shown
 
 
 def test_name_does_not_affect_surrounding_text() -> None:

@@ -12,7 +12,7 @@ from uuid import uuid4
 import httpx
 
 from testbed.fake_telegram import Chat, Message, User
-from testbed.rounds import live_boards
+from testbed.rounds import list_keys, live_boards
 from tests.bot.telegram.links import launch_data
 from tests.system.faults.stage import Stage
 
@@ -46,7 +46,7 @@ async def _read_round(stage: Stage, chat: Chat) -> _Round:
     """Read the newest round, whose board is the newest in ``chat``."""
     tables = await stage.read_tables("rounds")
     row = max(tables["rounds"], key=lambda row: row["id"])
-    labels = dict(zip(row["keyboard"].split(), live_boards(chat)[-1].labels, strict=False))
+    labels = dict(zip(row["keyboard"].split(), list_keys(live_boards(chat)[-1]), strict=True))
     codes = row["secret"].split()
     return _Round(row["id"], codes, [labels[code] for code in codes])
 
@@ -92,7 +92,7 @@ async def tapped_round(stage: Stage) -> None:
 async def mini_app_round(stage: Stage) -> None:
     group, _, ben = _open_group(stage)
     round_ = await _prepare_round(stage, group)
-    start = live_boards(group)[-1].keyboard[-1][0]["url"].partition("?startapp=")[2]
+    start = live_boards(group)[-1].keyboard[-1][-1]["url"].partition("?startapp=")[2]
     await stage.step(_launch_mini_app(stage, ben, start))
     await stage.step(_post(stage, "guess", round=round_.id, guess=round_.codes[::-1]))
     await stage.step(_post(stage, "guess", round=round_.id, guess=round_.codes))

@@ -25,7 +25,7 @@ from bot.web.miniapp.telegram_access import TelegramAccess
 from engine import redis_keys
 from engine.service.core.context import Services
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, Message
-from testbed.rounds import live_boards, start_round, tap
+from testbed.rounds import list_keys, live_boards, start_round, tap
 from testbed.waiting import wait_until
 from tests.bot.cli.findings import Lines
 from tests.bot.running import build_poller, build_route, build_webhook, make_settings
@@ -91,7 +91,7 @@ async def guess_is_shown_on_the_board(case: Case) -> Count:
     _, wrong = await start_round(case.shared.bot, group, group.owner)
     case.fail_next_call(group)
     await group.send(group.owner, wrong)
-    return lambda: any(sent.is_edit and "Last guess" in sent.text for sent in group.sent)
+    return lambda: any(sent.is_edit and "%👑" in sent.text for sent in group.sent)
 
 
 async def round_is_revealed(case: Case) -> Count:
@@ -161,7 +161,7 @@ async def score_is_shown_by_the_next_press(case: Case) -> Count:
     case.fail_next_call(group)
     guess = await group.press(ana, board, "Guess")
     await wait_until(lambda: redis.exists(missed_score), "the score is kept", poll_ms=20)
-    toasts = [await tap(group, ana, label) for label in board.labels[:2]]
+    toasts = [await tap(group, ana, label) for label in list_keys(board)[:2]]
     if guess.answer.done():
         toasts.append(guess.answer.result())
     return lambda: sum("%" in toast for toast in toasts)

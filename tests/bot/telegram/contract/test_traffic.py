@@ -75,7 +75,7 @@ async def play_rounds(telegram: FakeTelegram, bot: Settings, ana: User, ben: Use
     await forum.wait_for("Welcome")
     right, wrong = await start_round(bot, forum, ana, "classic", topic=topic)
     await forum.send(ben, wrong, topic=topic)
-    await forum.wait_for("best so far")
+    await forum.wait_for("%👑")
     await tap(forum, ana, *live_boards(forum)[0].labels[:6], "Guess")
     await forum.send(ben, "/endgame", topic=topic)
     await forum.wait_for("can end it")

@@ -26,6 +26,7 @@ async def test_misses_count_across_batches_without_repeats_and_probes(room: Room
     assert board.marked is not None
     assert (board.marked.emoji, board.marked.marks) == (await spell(room, "abef"), TWO_IN_PLACE)
     assert board.ruled_out == await spell(room, "ef")
+    assert set(board.in_code) == set(await spell(room, "ab"))
 
 
 async def test_misses_count_in_the_order_of_scoring_within_a_batch(room: Room) -> None:
@@ -36,7 +37,8 @@ async def test_misses_count_in_the_order_of_scoring_within_a_batch(room: Room) -
     await score_all(room.services)
     board = await room.board()
     assert board.marked is not None
-    assert board.marked.emoji == board.best[0].emoji == await spell(room, "abef")
+    assert board.best is not None
+    assert board.marked.emoji == board.best.emoji == await spell(room, "abef")
     announced = [answer for answer in await room.messages(GuessResult) if answer.marked]
     assert [answer.guess.emoji for answer in announced] == [await spell(room, "abfe")]
 
@@ -47,7 +49,9 @@ async def test_marked_guess_stays_visible_below_many_better_ones(
     await room.post("/newgame")
     await play(room, "efga efha egfa egha efag eafg aefg aefb aebf abef abec")
     marked = await spell(room, "efga")
-    assert (await room.board()).best[-1].emoji == marked
+    board = await room.board()
+    assert board.marked is not None
+    assert board.marked.emoji == marked
     round_ = await room.round()
     monkeypatch.setattr(miniapp_views, "MAX_BEST_GUESSES", 2)
     for limit in (500, 2):

@@ -1,0 +1,69 @@
+"""What a board lists, and in which order."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from itertools import product
+from typing import Final
+
+from bot.texts.render import Renderer
+from bot.texts.translator import code
+from engine.game.messages import GuessResult, ScoredGuess
+from engine.game.rules import SIZES, Mark
+from engine.ids import PlayerId
+from engine.service.play.views import Board
+from tests.bot.texts.boards import build_boards, build_empty_board
+
+_EMPTY: Final = build_empty_board(SIZES["easy"])
+_ANA: Final = ScoredGuess(("🍎", "🍐", "🍊", "🍋"), 240, "Ana", PlayerId("PLR1"))
+_BEN: Final = ScoredGuess(("🍐", "🍎", "🍊", "🍋"), 200, "Ben", PlayerId("PLR2"))
+_MARKED: Final = replace(_ANA, marks=(Mark.ELSEWHERE,) * 4)
+
+
+def list_guess_lines(board: Board) -> list[str]:
+    return [line for line in Renderer().render_board(board).split("\n") if "%</b>" in line]
+
+
+def test_each_guess_is_listed_once_with_the_newest_last_and_a_crown_for_the_best() -> None:
+    for size, seed in product(SIZES.values(), range(20)):
+        _empty, *boards = build_boards(size, seed)
+        for board in boards:
+            assert board.best is not None
+            html = Renderer().render_board(board)
+            shown = {guess.emoji for guess in (*board.latest, board.best, board.marked) if guess}
+            assert [html.count(code(emoji)) for emoji in shown] == [1] * len(shown)
+            assert len(list_guess_lines(board)) == len(shown)
+            assert html.split("\n")[-1].startswith(code(board.latest[-1].emoji))
+            crowned = [line for line in list_guess_lines(board) if "👑" in line]
+            assert len(crowned) == bool(board.best.points)
+            assert all(code(board.best.emoji) in line for line in crowned)
+
+
+def test_marked_guess_and_its_marks_form_a_quote_below_the_legend() -> None:
+    html = Renderer().render_board(replace(_EMPTY, latest=(_BEN,), best=_ANA, marked=_MARKED))
+    ((guess, marks),) = re.findall(r"✖️ absent\n<blockquote>(.*)\n(.*)</blockquote>", html)
+    assert guess.startswith(code(_ANA.emoji))
+    assert marks == code("🟡" * 4)
+
+
+def test_repeat_is_answered_but_does_not_take_the_crown() -> None:
+    for player, marked in product((_ANA.player, _BEN.player), (None, _MARKED)):
+        repeat = replace(_ANA, player=player)
+        board = replace(_EMPTY, latest=(_ANA, _BEN, repeat), best=_ANA, marked=marked)
+        assert ["👑" in line for line in list_guess_lines(board)] == [True, False, False]
+
+
+def test_only_a_terminal_lists_the_emoji_that_are_ruled_out() -> None:
+    board = replace(_EMPTY, latest=(_ANA,), best=_ANA, ruled_out=("🍌",))
+    assert "🍌" not in Renderer().render_board(board)
+    assert f"Not in the code: {code('🍌')}" in Renderer(guess_by="letters").render_board(board)
+
+
+def test_probe_that_scores_more_than_the_best_guess_gets_a_remark() -> None:
+    probe = replace(_BEN, emoji=("🍎",) * 4, points=_ANA.points + 20)
+    board = replace(_EMPTY, latest=(_ANA,), best=_ANA)
+    assert "can't lead" not in Renderer().render_board(board)
+    assert "can't lead" in Renderer().render_board(replace(board, latest=(_ANA, probe)))
+    assert "can't lead" in Renderer().render_score_toast(GuessResult(probe, "scored"))
+    assert "can't lead" in Renderer().render(GuessResult(probe, "scored"))
