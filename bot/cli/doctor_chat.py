@@ -126,6 +126,11 @@ class _ChatCheck:
             self._report.ok("the bot is an admin, so players can tap and type guesses")
         elif not _may_write(chat, member):
             self._report.problem(f"the bot is a member that may not write; {_ALLOW_MESSAGES}")
+        elif delay_s := chat.to_dict().get("slow_mode_delay"):  # the attribute's type is changing
+            self._report.problem(
+                f"slow mode lets the bot send only one message every {delay_s} s, so "
+                "answers come late; make the bot an admin"
+            )
         elif self._bot.can_read_all_group_messages:
             self._report.ok("the bot is a member, and players can tap and type guesses")
         else:

@@ -194,6 +194,7 @@ class Chat:
         topics: the forum's topics. Remove an entry to delete the topic.
         closed_topics: topics where only admins can post; 0 is General.
         lets_members_write: whether members who are not admins can post.
+        slow_mode_s: the delay that ``getChat`` reports. It is not enforced.
         messages: by message ID.
         sent: every text that the bot sent or edited, in order.
         on_text: called with each message that the bot sends or edits.
@@ -219,6 +220,7 @@ class Chat:
         self.topics: set[int] = set()
         self.closed_topics: set[int] = set()
         self.lets_members_write = True
+        self.slow_mode_s = 0
         self.messages: dict[int, Message] = {}
         self.sent: list[SentText] = []
         self._has_new_text = asyncio.Event()

@@ -219,6 +219,8 @@ class Methods:
         }
         if chat.kind in {"group", "supergroup"}:
             fields["permissions"] = {"can_send_messages": chat.lets_members_write}
+        if chat.slow_mode_s:
+            fields["slow_mode_delay"] = chat.slow_mode_s
         return fields
 
     async def _get_chat_member(self, parameters: Json) -> Json:

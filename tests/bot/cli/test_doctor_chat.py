@@ -116,6 +116,15 @@ async def test_every_kind_of_chat_gets_its_board(
     telegram.assert_clean()
 
 
+async def test_slow_mode_is_a_problem_until_the_bot_is_an_admin(
+    telegram: FakeTelegram, check: Check, group: Chat
+) -> None:
+    group.slow_mode_s = 60
+    assert "every 60 s, so answers come late; make the bot an admin" in await check(group.id)
+    await group.set_status(telegram.bot, "administrator")
+    assert "PROBLEM" not in await check(group.id)
+
+
 async def test_refusals_are_quoted_with_a_remedy(
     telegram: FakeTelegram, check: Check, ana: User
 ) -> None:
