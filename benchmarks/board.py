@@ -66,7 +66,7 @@ _KINDS: Final = (
 
 @dataclass(slots=True)
 class _Results:
-    """``is_buried`` has a sample per group and moment, and the last five have one per round."""
+    """``is_buried`` is sampled all the time, ``marks_s`` per marks, and the others per round."""
 
     is_buried: list[bool] = field(default_factory=list)
     marks_s: list[float] = field(default_factory=list)

@@ -230,7 +230,6 @@ def _build_sample_boards() -> tuple[Board, Board]:
         round=RoundId(ROUND + _INVALID_ID),
         number=0,
         size=size,
-        theme=theme,
         keyboard=theme.emoji_of(drawn.keyboard),
         state="open",
         deadline_ms=time.time_ns() // 1_000_000 + _ROUND_MS,

@@ -16,6 +16,7 @@ from engine.game.messages import ScoredGuess
 from engine.game.rules import is_probe
 from engine.service.play.views import Board
 
+_CROWN: Final = "👑"
 _FLEXIBLE_LINES: Final = 5
 """For tips and guesses. The other lines are the title, the task and the quoted block."""
 _LINE_PX: Final = 205
@@ -51,7 +52,7 @@ def render_board(
 
 
 def _render_title(translator: Translator, board: Board) -> str:
-    title = f"{board.theme.emoji[0]} <b>{translator.text('round', number=board.number)}</b>"
+    title = f"🧩 <b>{translator.text('round', number=board.number)}</b>"
     time = translator.render_duration(board.remaining_ms)
     if board.deadline_ms is not None:
         time = translator.render_countdown(board.deadline_ms, board.remaining_ms)
@@ -102,7 +103,7 @@ def _find_crowned(board: Board, listed: Sequence[ScoredGuess]) -> int | None:
     """Return the index of the best guess, unless the block has it. A repeat gets no crown."""
     if board.best is None or _is_same(board.best, board.marked):
         return None
-    return [_is_same(guess, board.best) for guess in listed].index(True)
+    return next(index for index, guess in enumerate(listed) if _is_same(guess, board.best))
 
 
 def _render_guess(
@@ -114,17 +115,20 @@ def _render_guess(
     tag: str = "i",
 ) -> str:
     """Shorten the name, so that the line doesn't wrap. A guess without points gets no crown."""
-    crown = "👑" if has_crown and guess.points else ""
-    free_px = _LINE_PX - reserved_px - _EMOJI_PX * (len(guess.emoji) + len(crown))
-    name = name_html(cut_to_width(guess.name, free_px), tag)
+    separator = " "
+    free_px = _LINE_PX - reserved_px - _EMOJI_PX * len(guess.emoji)
+    if has_crown and guess.points:
+        separator = _CROWN
+        free_px -= _EMOJI_PX
+    name = cut_to_width(guess.name.replace(_CROWN, "·"), free_px)
     score = translator.render_score(guess.points, len(guess.emoji))
-    return f"{code(guess.emoji)} <b>{score}</b>{crown or ' '}{name}"
+    return f"{code(guess.emoji)} <b>{score}</b>{separator}{name_html(name, tag)}"
 
 
 def _list_tips(
     translator: Translator, board: Board, listed: Sequence[ScoredGuess], limit: int
 ) -> list[str]:
-    """List the most useful tips. Those that explain the guesses below stand next to them."""
+    """Return at most ``limit`` tips. Remarks on the guesses take priority, and come last."""
     remarks = []
     best_points = board.best.points if board.best else 0
     if any(is_probe(guess.emoji) and guess.points > best_points for guess in listed):

@@ -33,7 +33,7 @@ def render_marked_guess(translator: Translator, guess: ScoredGuess) -> str:
 
 def render_board(translator: Translator, board: Board, day: int) -> str:
     """The task stays on the board, because it sets the width of the buttons."""
-    title = f"{board.theme.emoji[0]} <b>{render_title(translator, day)}</b>"
+    title = f"🧩 <b>{render_title(translator, day)}</b>"
     size = board.size
     task = translator.text("daily_task", places=size.places, emoji_count=size.emoji)
     if not board.latest:

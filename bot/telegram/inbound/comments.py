@@ -20,7 +20,7 @@ from engine.service.core.context import Services
 from engine.service.core.requests import Request
 
 
-async def follow_command(
+async def move_game_to_command(
     services: Services, request: Request, command: Command | Query, message: Message
 ) -> None:
     """Between rounds, ``/newgame`` chooses where the game is: in a post's comments, or not.
@@ -36,15 +36,14 @@ async def follow_command(
     redis = services.redis
     current_id = await boards.read_commented_post(redis, request.location)
     post_id = find_commented_post(message)
-    # A game in comments shows that this is a discussion group, where threads begin with posts.
-    is_certain = post_id is not None or current_id is not None
-    if post_id is None and (is_certain or command.moves_game):
+    is_discussion_group = post_id is not None or current_id is not None  # threads begin with posts
+    if post_id is None and (is_discussion_group or command.moves_game):
         post_id = _find_possible_post(message)
     if post_id != current_id:
         if await access.is_ignored(services, request):
             return
         if await _has_open_round(services, request):
-            if command.shows_board and post_id is not None and is_certain:
+            if command.shows_board and post_id is not None and is_discussion_group:
                 _refuse_other_post(request, current_id)
             return
         if current_id is not None and not command.moves_game:

@@ -27,7 +27,6 @@ def build_empty_board(size: Size) -> Board:
         round=RoundId("RND00000000000"),
         number=12,
         size=size,
-        theme=THEMES["fruits"],
         keyboard=THEMES["fruits"].emoji[: size.emoji],
         state="open",
         deadline_ms=1,

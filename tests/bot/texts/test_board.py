@@ -54,6 +54,11 @@ def test_repeat_is_answered_but_does_not_take_the_crown() -> None:
         assert ["👑" in line for line in list_guess_lines(board)] == [True, False, False]
 
 
+def test_name_cannot_fake_the_crown() -> None:
+    board = replace(_EMPTY, latest=(_ANA, replace(_BEN, name="👑")), best=_ANA)
+    assert ["👑" in line for line in list_guess_lines(board)] == [True, False]
+
+
 def test_only_a_terminal_lists_the_emoji_that_are_ruled_out() -> None:
     board = replace(_EMPTY, latest=(_ANA,), best=_ANA, ruled_out=("🍌",))
     assert "🍌" not in Renderer().render_board(board)

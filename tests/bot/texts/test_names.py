@@ -30,6 +30,7 @@ def test_name_is_short_and_visible(first: str, last: str | None, shown: str) -> 
     [
         ("Ana B.", "Ana B."),
         ("Mira Smith", "Mira"),
+        ("\ufdfd" * 6, "…"),
         ("Wilhelmine", "Wilhel…"),
         ("山田太郎さん", "山田太…"),
     ],
