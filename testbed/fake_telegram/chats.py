@@ -320,6 +320,9 @@ class Chat:
         With ``is_expired``, the query can no longer be answered. With ``is_old``, the query has
         only a stub of the message. Without ``has_message``, it has no message at all.
         With ``is_inline``, it has only the ID of an inline message.
+
+        Like TDLib, this refuses a press on a deleted message: the bot gets no update, and the
+        answer is empty.
         """
         if not data:
             buttons = list(itertools.chain(*message.keyboard))
@@ -332,10 +335,13 @@ class Chat:
             data = found[0]["callback_data"]
         answer: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         press = Press(str(next(ids)), user, message, data, answer, is_expired)
+        if message.is_deleted:
+            answer.set_result("")
+            return press
         self.telegram.presses[press.id] = press
         shown = (
             {"chat": self.fields, "message_id": message.id, "date": 0}
-            if message.is_deleted or is_old
+            if is_old
             else message.to_dict()
         )
         content = {

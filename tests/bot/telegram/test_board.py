@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from functools import partial
 from itertools import permutations
+from typing import Any
 
 import pytest
 from redis.asyncio import Redis
 
 from bot.settings import Settings
 from bot.telegram.outbound import posts
+from engine import redis_keys
 from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, Fault, Message, User
 from testbed.rounds import live_boards, read_round, start_round, tap
 from testbed.waiting import wait_until
@@ -41,15 +44,14 @@ def shows_score(board: Message, guess: str, player: User) -> bool:
 
 
 async def type_guess(chat: Chat, player: User, guess: str) -> Message:
-    """Type a guess, and return the only board once it shows the score."""
+    """Type a guess, and return the newest board once it shows the score."""
 
     def is_answered() -> bool:
-        boards = live_boards(chat)
-        return len(boards) == 1 and shows_score(boards[0], guess, player)
+        return any(shows_score(board, guess, player) for board in live_boards(chat)[-1:])
 
     await chat.send(player, guess)
     await wait_until(is_answered, "the board answers")
-    return live_boards(chat)[0]
+    return live_boards(chat)[-1]
 
 
 async def test_board_is_edited_below_one_guess_and_moves_silently_below_more(
@@ -91,6 +93,7 @@ async def test_all_guesses_of_a_quick_player_are_answered(
     assert all(shows_score(board, guess, ben) for guess in guesses)
 
 
+@pytest.mark.usefixtures("no_deletions")
 async def test_tap_on_a_replaced_board_counts_and_keeps_the_draft(
     bot: Settings, group: Chat, ana: User, ben: User
 ) -> None:
@@ -100,15 +103,16 @@ async def test_tap_on_a_replaced_board_counts_and_keeps_the_draft(
     (old,) = live_boards(group)
     await tap(group, ben, *first_three)
     await talk(group, 1)
-    await type_guess(group, ana, wrong)
-    assert old.is_deleted
+    assert await type_guess(group, ana, wrong) is not old
     assert right in await (await group.press(ben, old, last)).answer
     assert "You cracked it" in await (await group.press(ben, old, "Guess")).answer
     reveal = await group.wait_for("cracked it")
     assert reveal.id == max(group.messages)
+    assert not group.telegram.calls["deleteMessage", 200]
     group.telegram.assert_clean()
 
 
+@pytest.mark.usefixtures("quick_deletions")
 async def test_tapped_guess_brings_the_board_down_after_talk_but_not_too_often(
     bot: Settings, group: Chat, ana: User, ben: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -134,21 +138,51 @@ async def test_tapped_guess_brings_the_board_down_after_talk_but_not_too_often(
     assert live_boards(group) == [second]
 
 
-async def test_young_board_stays_where_the_bot_sees_only_replies(
-    telegram: FakeTelegram, run_bot: RunBot, group: Chat, ben: User, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.usefixtures("no_deletions")
+async def test_reply_to_a_replaced_board_counts_where_the_bot_sees_only_replies(
+    telegram: FakeTelegram, run_bot: RunBot, group: Chat, ben: User
 ) -> None:
     telegram.reads_all = False
     async with run_bot(read_groups=False) as bot:
         wrong = await open_round(bot, group)
         (first,) = live_boards(group)
         await talk(group, 3)
-        for guess, move_ms in zip(wrong, (600_000, 0), strict=False):
-            monkeypatch.setattr(posts, "_MOVE_MS", move_ms)
+        for guess in wrong[:2]:
             await group.send(ben, guess, reply_to=first)
-            assert (await group.wait_for(guess) is first) == bool(move_ms)
+            assert await group.wait_for(guess) is not first
+
+
+@pytest.mark.usefixtures("no_deletions")
+async def test_presses_neither_hasten_nor_delay_the_deletion_of_an_old_board(
+    bot: Settings, redis: Redis, group: Chat, ben: User
+) -> None:
+    wrong = await open_round(bot, group)
+    (old,) = live_boards(group)
+    await talk(group, 1)
+    new = await type_guess(group, ben, wrong[0])
+    read_schedule = partial(redis.zrange, redis_keys.DELETIONS, 0, -1, withscores=True)
+    schedule: Any = await wait_until(read_schedule, "the deletion is scheduled")
+    assert await (await group.press(ben, old, "Mine")).answer
+    assert await read_schedule() == schedule
+    await redis.zadd(redis_keys.DELETIONS, {member: 0 for member, _ in schedule})  # time passes
+    await wait_until(lambda: live_boards(group) == [new], "the old board is deleted")
+    refused = await group.press(ben, old, "Mine")
+    assert (refused.update, await refused.answer) == ({}, "")
+
+
+async def test_board_moves_below_the_messages_of_another_bot(
+    telegram: FakeTelegram, bot: Settings, group: Chat, ben: User
+) -> None:
+    wrong = await open_round(bot, group)
+    other_bot = telegram.user("Music", is_bot=True)
+    for _ in range(10):
+        group.create_message(other_bot, "Now playing")
+    board = await type_guess(group, ben, wrong[0])
+    assert board.id == max(group.messages)
 
 
 @pytest.mark.parametrize("status", [400, 429])
+@pytest.mark.usefixtures("quick_deletions")
 async def test_refused_board_leaves_the_chat_its_buttons(
     telegram: FakeTelegram, bot: Settings, group: Chat, ben: User, status: int
 ) -> None:
@@ -164,6 +198,7 @@ async def test_refused_board_leaves_the_chat_its_buttons(
     assert not telegram.calls["deleteMessage", 200]
 
 
+@pytest.mark.usefixtures("quick_deletions")
 async def test_board_whose_confirmation_was_lost_replaces_the_old_one_at_a_press(
     telegram: FakeTelegram, bot: Settings, group: Chat, ana: User, ben: User
 ) -> None:

@@ -18,6 +18,7 @@ from tests.bot.telegram.links import open_from
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 
 
+@pytest.mark.usefixtures("quick_deletions")
 async def test_member_solves_the_code_alone_and_the_group_sees_no_spoiler(
     telegram: FakeTelegram, bot: Settings, group: Chat, ana: User, ben: User
 ) -> None:

@@ -6,28 +6,30 @@ import pytest
 
 from bot.errors import UnknownTokenError
 from bot.telegram.api import open_bot
-from bot.telegram.outbound.notices import NoticeRemover, schedule_deletion
+from bot.telegram.client import TelegramClient
+from bot.telegram.deletions import MessageRemover, schedule_notice
 from engine import redis_keys
 from engine.game.model import ChatLocation
 from engine.service.core.context import Services
 from testbed.fake_telegram import Chat, FakeTelegram, Fault
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot, make_settings
-from tests.support.services import has_stopped
+from tests.support.services import PassTime, has_stopped
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 
 
 async def test_shutdown_leaves_the_remaining_notices_to_the_next_worker(
-    telegram: FakeTelegram, services: Services, group: Chat
+    telegram: FakeTelegram, services: Services, group: Chat, pass_time: PassTime
 ) -> None:
     for message_id in (1, 2, 3):
-        await schedule_deletion(services.redis, ChatLocation(group.id, 0), message_id, now_ms=0)
+        await schedule_notice(services, ChatLocation(group.id, 0), message_id)
+    pass_time(60_000)
     stop = asyncio.Event()
     telegram.on_call = lambda _: stop.set()
     async with open_bot(make_settings(telegram)) as bot:
-        await NoticeRemover(bot, services).run(stop)
-    assert await services.redis.zcard(redis_keys.NOTICES) == 2
+        await MessageRemover(services, TelegramClient(services, bot, 0)).run(stop)
+    assert await services.redis.zcard(redis_keys.DELETIONS) == 2
 
 
 async def test_worker_exits_when_its_token_is_revoked(

@@ -1,6 +1,7 @@
 """``make chaos``: plays rounds while processes and servers are killed, stopped and cut off.
 
 After each round no guess may be lost or counted twice, and each answer must have reached its chat.
+Each open round must have a board, and each ended round must have been revealed.
 After a sequence of /pause and /resume, each room must obey the last command of its admins.
 Otherwise the exit code is 1.
 """

@@ -53,11 +53,12 @@ Row = tuple[str, Scenario, tuple[int, int, int, int, int, int, int]]
 _IN_CHATS: Final[list[Row]] = [
     #                                                                      400 403 429 5xx timeout
     ("sendMessage",            scenarios.command_is_answered,               (0, 0, 1, 1, 1, 0, 1)),
+    ("sendMessage",            scenarios.round_is_revealed,                 (0, 0, 1, 1, 1, 1, 2)),
     ("editMessageText",        scenarios.guess_is_shown_on_the_board,       (1, 0, 1, 1, 1, 1, 1)),
     ("deleteMessage",          scenarios.round_is_revealed,                 (1, 1, 1, 1, 1, 1, 1)),
     ("deleteMessage",          scenarios.notice_is_deleted,                 (0, 0, 1, 1, 1, 1, 1)),
-    ("deleteMessage",          scenarios.old_board_is_deleted,              (0, 0, 0, 0, 0, 0, 1)),
-    ("editMessageReplyMarkup", scenarios.old_board_loses_its_buttons,       (0, 0, 0, 0, 0, 0, 1)),
+    ("deleteMessage",          scenarios.old_board_is_deleted,              (0, 0, 1, 1, 1, 1, 1)),
+    ("editMessageReplyMarkup", scenarios.old_board_loses_its_buttons,       (0, 0, 1, 1, 1, 1, 1)),
     ("getChatAdministrators",  scenarios.admin_is_asked_to_try_again,       (1, 1, 1, 1, 1, 1, 1)),
     ("getChatMember",          scenarios.member_gets_the_link_to_the_daily, (1, 1, 1, 1, 1, 1, 1)),
     ("answerCallbackQuery",    scenarios.score_is_shown_by_the_next_press,  (1, 1, 1, 1, 1, 1, 2)),
@@ -186,7 +187,9 @@ def table(monkeypatch: pytest.MonkeyPatch) -> Table:
 
     monkeypatch.setattr(aiohttp.ClientSession, "request", request_impatiently)
     monkeypatch.setattr("bot.telegram.inbound.webhook._CHECK_S", 0.5)
-    monkeypatch.setattr("bot.telegram.outbound.notices._SHOWN_MS", 0)
+    monkeypatch.setattr("bot.telegram.deletions._NOTICE_MS", 0)
+    monkeypatch.setattr("bot.telegram.deletions._OLD_BOARD_MS", 0)
+    monkeypatch.setattr("bot.telegram.deletions._RETRY_MS", 3_000)
     monkeypatch.setattr("bot.telegram.profile.TRANSLATIONS", {ENGLISH: TRANSLATIONS[ENGLISH]})
     return table
 

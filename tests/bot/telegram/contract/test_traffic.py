@@ -17,8 +17,8 @@ from redis.asyncio import Redis
 from bot.cli.doctor_chat import check_chat
 from bot.monitoring import notifier
 from bot.settings import Settings
+from bot.telegram import deletions
 from bot.telegram.inbound.handlers import ALLOWED_UPDATES
-from bot.telegram.outbound import notices
 from bot.texts.translations import TRANSLATIONS
 from engine import redis_keys
 from testbed.fake_telegram import ANONYMOUS_ADMIN, AUTO_FORWARD, Call, FakeTelegram, Fault, User
@@ -162,6 +162,7 @@ async def play(telegram: FakeTelegram, run_bot: RunBot, **changes: Any) -> None:
 
 
 @pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
+@pytest.mark.usefixtures("quick_deletions")
 async def test_calls_results_and_updates_match_aiograms_models(
     validator: asyncio.subprocess.Process,
     telegram: FakeTelegram,
@@ -170,7 +171,7 @@ async def test_calls_results_and_updates_match_aiograms_models(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(notifier, "CHECK_S", 0.2)
-    monkeypatch.setattr(notices, "_SHOWN_MS", 0)
+    monkeypatch.setattr(deletions, "_NOTICE_MS", 0)
     monkeypatch.setattr("bot.telegram.inbound.webhook._CHECK_S", 0.5)
     monkeypatch.setattr("bot.telegram.profile.TRANSLATIONS", TRANSLATIONS)  # all, unlike run_bot
     records = [json.dumps({"call": asdict(call)}) for call in _WRONG_CALLS.values()]

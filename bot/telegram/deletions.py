@@ -1,0 +1,143 @@
+"""Deletes the bot's messages after a delay: old boards, and notices like "Ana paused the game".
+
+Their message IDs are stored in Redis, so deletions survive a restart.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final, Self
+
+import structlog
+from telegram.error import BadRequest, ChatMigrated, Forbidden, RetryAfter, TelegramError
+
+from bot.telegram.api import retry_after_ms
+from bot.telegram.boards import forget_message
+from bot.telegram.client import TelegramClient
+from engine import redis_keys
+from engine.game.model import ChatLocation
+from engine.lanes import write_even_if_full
+from engine.service.core.context import Services
+from engine.service.core.tasks import repeat
+
+_NOTICE_MS: Final = 60_000
+_OLD_BOARD_MS: Final = 10_000
+"""Players may still be tapping an old board, and Telegram refuses a press on a deleted message."""
+_RETRY_MS: Final = 60_000
+_CHECK_S: Final = 1
+_BATCH_SIZE: Final = 50
+_CLAIM_DUE: Final = """#!lua flags=allow-oom
+-- Returns the deletions that are due, and postpones them in case the caller fails.
+local deletions_key = KEYS[1]
+local now_ms = ARGV[1]
+local retry_at_ms = ARGV[2]
+local limit = ARGV[3]
+
+local due = redis.call('ZRANGE', deletions_key, '-inf', now_ms, 'BYSCORE', 'LIMIT', 0, limit)
+for _, deletion in ipairs(due) do redis.call('ZADD', deletions_key, retry_at_ms, deletion) end
+return due
+"""
+
+_log = structlog.get_logger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class _Deletion:
+    location: ChatLocation
+    message_id: int
+
+    def encode(self) -> str:
+        return f"{self.location.chat_ref}:{self.location.thread}:{self.message_id}"
+
+    @classmethod
+    def decode(cls, encoded: bytes) -> Self:
+        chat_ref, thread, message_id = map(int, encoded.split(b":"))
+        return cls(ChatLocation(chat_ref, thread), message_id)
+
+
+async def schedule_notice(services: Services, location: ChatLocation, message_id: int) -> None:
+    await _schedule(services, _Deletion(location, message_id), _NOTICE_MS)
+
+
+async def schedule_old_board(services: Services, location: ChatLocation, message_id: int) -> None:
+    await _schedule(services, _Deletion(location, message_id), _OLD_BOARD_MS)
+
+
+async def _schedule(services: Services, deletion: _Deletion, delay_ms: int) -> None:
+    """A deletion that is already scheduled keeps its time."""
+    due_ms = services.clock.now_ms() + delay_ms
+    key = redis_keys.DELETIONS
+    await write_even_if_full(services.redis, "ZADD", key, "NX", due_ms, deletion.encode())
+
+
+class MessageRemover:
+    def __init__(self, services: Services, client: TelegramClient) -> None:
+        self._services = services
+        self._bot = client.bot
+        self._rate_limiter = client.rate_limiter
+        self._claim_due = services.redis.register_script(_CLAIM_DUE)
+
+    async def run(self, stop: asyncio.Event) -> None:
+        await repeat(self._remove_due_messages, _CHECK_S, stop, stop, busy_s=0)
+
+    async def _remove_due_messages(self, stop: asyncio.Event) -> bool:
+        """Serve the chats of one batch concurrently. Return whether more messages may be due."""
+        now_ms = self._services.clock.now_ms()
+        values = [now_ms, now_ms + _RETRY_MS, _BATCH_SIZE]
+        claimed = await self._claim_due([redis_keys.DELETIONS], values)
+        by_chat = defaultdict(list)
+        for deletion in map(_Deletion.decode, claimed):
+            by_chat[deletion.location.chat_ref].append(deletion)
+        await asyncio.gather(*(self._remove_in_chat(each, stop) for each in by_chat.values()))
+        return len(claimed) == _BATCH_SIZE
+
+    async def _remove_in_chat(self, deletions: Sequence[_Deletion], stop: asyncio.Event) -> None:
+        """Stop at the first temporary failure. The remaining messages are claimed again later."""
+        redis = self._services.redis
+        for deletion in deletions:
+            if stop.is_set():  # each call may wait for its timeout
+                return
+            is_settled = await self._remove(deletion)
+            if not is_settled:
+                return
+            await forget_message(redis, deletion.location, deletion.message_id)
+            await redis.zrem(redis_keys.DELETIONS, deletion.encode())
+
+    async def _remove(self, deletion: _Deletion) -> bool:
+        """Return False if a later attempt may succeed."""
+        location = deletion.location
+        if await self._services.redis.exists(redis_keys.chat_retry_after(location.chat_ref)):
+            return False
+        try:
+            return await self._delete_or_disable(location, deletion.message_id)
+        except (BadRequest, ChatMigrated, Forbidden) as error:
+            _log.info("message_not_deleted", chat_ref=location.chat_ref, error=error.message)
+            return True
+        except RetryAfter as error:
+            await self._rate_limiter.pause_chat(location, retry_after_ms(error))
+            return False
+        except TelegramError:
+            return False
+
+    async def _delete_or_disable(self, location: ChatLocation, message_id: int) -> bool:
+        """Messages older than 48 hours cannot be deleted, so such a board only loses its buttons.
+
+        Return False if the rate limit allows no edit now.
+        https://core.telegram.org/bots/api#deletemessage
+        """
+        try:
+            await self._bot.delete_message(location.chat_ref, message_id)
+        except BadRequest as error:
+            if "can't be deleted" not in error.message:
+                raise
+        else:
+            return True
+        wait_ms = await self._rate_limiter.reserve_call(location, goes_first=True)
+        if wait_ms:
+            return False
+        try:
+            await self._bot.edit_message_reply_markup(location.chat_ref, message_id)
+        finally:
+            await self._rate_limiter.end_call(location)
+        return True

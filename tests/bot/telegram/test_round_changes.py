@@ -1,0 +1,141 @@
+"""A round's first board and its end reach the chat, and its messages affect no other round."""
+
+from __future__ import annotations
+
+import pytest
+from redis.asyncio import Redis
+
+from bot.settings import Settings
+from bot.telegram.outbound import messenger
+from engine import redis_keys
+from engine.game.messages import AdminAction, Message
+from engine.service.core.context import Services
+from engine.service.core.directory import read_rooms
+from engine.service.core.work import unit_of_work
+from engine.service.play.rounds import end_round
+from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
+from testbed.rounds import live_boards, read_round, start_round
+from testbed.waiting import wait_until
+from tests.bot.telegram.guessing import are_updates_handled, hold_messages, wait_for_scored
+
+pytestmark = [
+    pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True),
+    pytest.mark.usefixtures("large_bucket", "quick_deletions", "quick_resends"),
+]
+
+
+@pytest.fixture
+def quick_resends(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(messenger, "_RESEND_MS", 10)
+
+
+def lose_sends(chat: Chat, times: int) -> None:
+    """Reset the connection of the next sends, before Telegram acts."""
+    chat.telegram.faults.append(Fault("sendMessage", chat, times, status=500, drops=True))
+
+
+async def end_without_reveal(services: Services, bot: Settings, chat: Chat) -> Message:
+    """End the round like a process that is killed before it enqueues the reveal."""
+    round_ = await read_round(bot, chat)
+    async with unit_of_work(services) as work:
+        return await end_round(work, round_, "ended")
+
+
+async def send_late(services: Services, bot: Settings, chat: Chat, *contents: Message) -> None:
+    room_id = (await read_round(bot, chat)).room
+    room = (await read_rooms(services, [room_id]))[room_id]
+    async with unit_of_work(services) as work:
+        for content in contents:
+            work.send(room, content)
+
+
+async def test_lost_first_board_and_lost_reveal_are_sent_again(
+    bot: Settings, group: Chat, ana: User
+) -> None:
+    lose_sends(group, 2)
+    right, _ = await start_round(bot, group, ana)
+    lose_sends(group, 2)
+    await group.send(ana, right)
+    await group.wait_for("cracked it")
+    group.telegram.assert_clean()
+
+
+async def test_lost_result_of_the_daily_is_sent_again(
+    telegram: FakeTelegram, bot: Settings, ana: User
+) -> None:
+    private = telegram.private(ana)
+    await private.send(ana, "/today")
+    await wait_until(lambda: live_boards(private), "the daily is open")
+    daily = await read_round(bot, private)
+    lose_sends(private, 1)
+    await private.send(ana, "".join(daily.theme.emoji_of(daily.secret)))
+    await private.wait_for("with your first guess!")
+
+
+async def test_reveal_without_a_response_is_sent_at_most_three_times(
+    telegram: FakeTelegram, bot: Settings, group: Chat, ana: User
+) -> None:
+    right, _ = await start_round(bot, group, ana)
+    telegram.faults.append(Fault("sendMessage", group, times=99, drops=True))
+    await group.send(ana, right)
+    await wait_until(lambda: not live_boards(group), "the bot has given up")
+    assert sum("cracked it" in sent.text for sent in group.sent) == 3
+
+
+async def test_late_messages_leave_the_next_round_its_board_and_its_answers(
+    services: Services, bot: Settings, redis: Redis, group: Chat, ben: User
+) -> None:
+    ana = group.owner
+    await start_round(bot, group, ana)
+    ending = AdminAction("round_ending", "Ana", round=(await read_round(bot, group)).id)
+    reveal = await end_without_reveal(services, bot, group)
+    _, wrong = await start_round(bot, group, ana)
+    await wait_until(lambda: len(live_boards(group)) == 1, "the first board is gone")
+    async with hold_messages(redis):
+        await group.send(ben, wrong)
+        await wait_for_scored(bot, 1)
+        await send_late(services, bot, group, reveal, ending)
+    await group.wait_for("The round was stopped")
+    board = await group.wait_for(f"{ben.first_name}\u2069")
+    assert "Round 2" in board.text
+    assert not any("counting the last guesses" in sent.text for sent in group.sent)
+
+
+async def test_late_reveal_does_not_delete_the_next_board(
+    services: Services, bot: Settings, redis: Redis, group: Chat, ana: User
+) -> None:
+    await start_round(bot, group, ana)
+    reveal = await end_without_reveal(services, bot, group)
+    await start_round(bot, group, ana)
+    board = live_boards(group)[-1]
+    await send_late(services, bot, group, reveal)
+    await group.wait_for("The round was stopped")
+    await group.send(ana, "/rules")
+    await group.wait_for("The rules")
+    assert await (await group.press(ana, board, board.labels[0])).answer
+
+    async def is_all_deleted() -> bool:
+        return not await redis.exists(redis_keys.DELETIONS)
+
+    await wait_until(is_all_deleted, "no deletion is scheduled")
+    assert live_boards(group) == [board]
+
+
+async def test_guess_at_the_daily_stays_off_the_next_board(
+    telegram: FakeTelegram, bot: Settings, redis: Redis, ana: User
+) -> None:
+    private = telegram.private(ana)
+    await private.send(ana, "/today")
+    await wait_until(lambda: live_boards(private), "the daily is open")
+    daily = await read_round(bot, private)
+    guess = "".join(daily.theme.emoji_of(daily.secret[::-1]))
+    async with hold_messages(redis):
+        await private.send(ana, guess)
+        await wait_for_scored(bot, 1)
+        await private.send(ana, "/newgame")
+        await wait_until(lambda: are_updates_handled(private, redis), "the round is open")
+    board = await private.wait_for("Be the first")
+    assert "Round 2" in board.text
+    answer = await private.wait_for(guess)
+    assert not answer.keyboard
+    assert guess not in board.text
