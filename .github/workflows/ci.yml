@@ -43,7 +43,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        lock: [requirements, requirements-build, requirements-dev, requirements-load]
+        lock: [runtime, build, dev, load]
     runs-on: ubuntu-latest
     timeout-minutes: 10
     steps:
@@ -54,4 +54,4 @@ jobs:
         with:
           python-version: "3.11" # the locks have the most packages for the oldest Python
       - run: python -m pip install pip-audit
-      - run: pip-audit --strict --disable-pip --require-hashes -r ${{ matrix.lock }}.lock
+      - run: pip-audit --strict --disable-pip --require-hashes -r requirements/${{ matrix.lock }}.lock

@@ -38,8 +38,9 @@ def project(tmp_path: Path) -> Path:
     """A project after ``make setup``."""
     folder = tmp_path / "my project"
     folder.mkdir()
-    for file in (ROOT / "Makefile", ROOT / "pyproject.toml", *ROOT.glob("requirements*.lock")):
+    for file in (ROOT / "Makefile", ROOT / "pyproject.toml"):
         shutil.copy(file, folder)
+    shutil.copytree(ROOT / "requirements", folder / "requirements")
     (folder / "python").write_text(PYTHON)
     (folder / "python").chmod(0o700)
     assert "rebuilt" in make(folder, "setup")
