@@ -7,16 +7,15 @@ compare the tables with a new database that has all migrations, so they need no 
 import asyncio
 import os
 import sys
+from pathlib import Path
 from typing import Any
 
 import sqlalchemy as sa
 from alembic import context
 from alembic.operations import MigrationScript, Operations
 from alembic.runtime.migration import MigrationContext
+from dotenv import load_dotenv
 
-from bot.errors import ProgramError
-from bot.runtime.startup import database_url
-from bot.settings import load_env_file, load_settings
 from engine.store.database import Database
 from engine.store.tables import metadata
 from migrations.run import lock_migrations, open_transaction
@@ -60,15 +59,22 @@ async def _run_on_database(url: str) -> None:
         await sql.run_sync(_run)
 
 
+def _prepare_default_database() -> str:
+    """Create the data directory of `codemojex up`, and return the URL of its SQLite file."""
+    folder = Path(os.environ.get("CODEMOJEX_DATA_DIR") or ".data", "telegram").absolute()
+    folder.mkdir(parents=True, exist_ok=True)
+    return f"sqlite:///{folder / 'codemojex.sqlite'}"
+
+
 def _run_command() -> None:
-    load_env_file()
-    settings = load_settings().for_up()
+    load_dotenv(".env", encoding="utf-8-sig")
+    url = os.environ.get("DATABASE_URL")
     is_comparing = "revision" in sys.argv or "check" in sys.argv
-    if is_comparing and settings.database_url is None:
+    if is_comparing and not url:
         _run_on_new_database()
     else:
         os.umask(0o077)  # the SQLite file contains the secret codes
-        asyncio.run(_run_on_database(database_url(settings)))
+        asyncio.run(_run_on_database(url or _prepare_default_database()))
 
 
 if "connection" in context.config.attributes:
@@ -76,7 +82,5 @@ if "connection" in context.config.attributes:
 else:
     try:
         _run_command()
-    except ProgramError as error:
-        sys.exit(f"codemojex: {error}")
-    except OSError as error:
+    except (OSError, ValueError) as error:
         sys.exit(f"codemojex: cannot use the database ({error}); start it, or correct DATABASE_URL")

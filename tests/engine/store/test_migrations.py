@@ -11,6 +11,8 @@ from alembic.autogenerate import compare_metadata
 from alembic.runtime.migration import MigrationContext
 from sqlalchemy import Connection, text
 
+from bot.runtime.startup import SQLITE_FILE
+from bot.settings import load_settings
 from engine.store.database import Database
 from engine.store.tables import metadata
 from engine.store.urls import parse_database_url
@@ -99,4 +101,4 @@ def test_alembic_command_works_from_the_root_of_the_repository(
         monkeypatch.setattr(sys, "argv", ["alembic", *command.split()])
         alembic.main()
     assert (tmp_path / f"migrations/versions/{count + 1:04}_next.py").exists()
-    assert (tmp_path / ".data/telegram/codemojex.sqlite").exists()
+    assert (load_settings().for_up().data_dir / SQLITE_FILE).exists()
