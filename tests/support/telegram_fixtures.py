@@ -49,7 +49,7 @@ def run_bot(
     """A context manager that runs the bot and workers in this process, like ``codemojex up``."""
     # Publishing the menus in all languages takes 60 calls.
     monkeypatch.setattr("bot.telegram.profile.TRANSLATIONS", {ENGLISH: TRANSLATIONS[ENGLISH]})
-    monkeypatch.setattr("bot.telegram.inbound.route._PROBE_S", 0)
+    monkeypatch.setattr("bot.telegram.inbound.route._TRIAL_POLL_S", 0)
 
     @asynccontextmanager
     async def run(**changes: Any) -> AsyncIterator[Settings]:

@@ -23,9 +23,9 @@ from engine.lanes import REDIS_ERRORS, RedisClient, write_even_if_full
 
 PATH: Final = "/telegram"
 _LEASE_MS: Final = 30_000
-_PROBE_S: Final = 1
+_TRIAL_POLL_S: Final = 1
 """Long enough for an interrupted poller to poll again."""
-_MAX_PROBES: Final = 3
+_MAX_TRIAL_POLLS: Final = 3
 _MAX_CHANGES: Final = 2
 """Route changes per window. The one at startup counts, so the newer of two bots exits first."""
 _CHANGE_WINDOW_S: Final = 120
@@ -96,22 +96,22 @@ class Route:
         if info.url:
             return
         if polling_lock is None:
-            await self._probe_for_poller()
+            await self._refuse_other_poller()
             return
-        # The lock keeps our own bots from answering the probe. A full Redis refuses the lock.
+        # The lock keeps our own bots from interrupting the trial poll. A full Redis refuses it.
         with suppress(*REDIS_ERRORS):
-            # Another starting bot may hold it, for a probe whose result we don't learn.
-            if await polling_lock.acquire(blocking_timeout=_MAX_PROBES * _PROBE_S):
+            # Another starting bot may hold it, for a trial poll whose result we don't learn.
+            if await polling_lock.acquire(blocking_timeout=_MAX_TRIAL_POLLS * _TRIAL_POLL_S):
                 try:
-                    await self._probe_for_poller()
+                    await self._refuse_other_poller()
                 finally:
                     await polling_lock.release()
 
-    async def _probe_for_poller(self) -> None:
+    async def _refuse_other_poller(self) -> None:
         """Interrupt the other poller, if there is one. Its next poll then interrupts ours."""
-        fields = {"limit": 1, "timeout": _PROBE_S}
+        fields = {"limit": 1, "timeout": _TRIAL_POLL_S}
         try:
-            for _ in range(_MAX_PROBES):  # a waiting update ends a probe early
+            for _ in range(_MAX_TRIAL_POLLS):  # a waiting update ends a trial poll early
                 if not await self._bot.do_api_request("getupdates", fields):
                     return
         except Conflict as error:

@@ -20,8 +20,8 @@ from tests.bot.web.console.client import SETTINGS, make_token, serve_console
 
 
 def is_listening(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
+    with socket.socket() as client:
+        return client.connect_ex(("127.0.0.1", port)) == 0
 
 
 @pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
