@@ -67,7 +67,7 @@ async def check_access(services: Services, request: Request) -> None:
 
 
 async def is_ignored(services: Services, request: Request) -> bool:
-    """Whether a group ignores the sender. Nothing that they send may cause a post there."""
+    """Whether a group ignores the sender. Nothing that they send may get an answer there."""
     try:
         await check_access(services, request)
     except RefusedError as error:

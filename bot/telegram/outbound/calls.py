@@ -1,4 +1,4 @@
-"""Merges a room's outbox messages into posts, to make the most of Telegram's rate limits."""
+"""Merges a room's outbox messages into Bot API calls, to make the most of the rate limits."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -38,8 +38,8 @@ _RENEW_MS: Final = 60_000
 _NEW_BOARD: Final = BoardUpdate(is_new=True)
 
 
-class PostMethod(Enum):
-    """How a post reaches the chat."""
+class CallMethod(Enum):
+    """How a call shows its text in the chat."""
 
     SEND = auto()
     """In a new message. The board stays as it is."""
@@ -52,14 +52,14 @@ class PostMethod(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Post:
-    """One Telegram message, and the outbox messages that it delivers.
+class Call:
+    """A call that sends or edits one Telegram message, and the outbox messages that it delivers.
 
     ``is_board``: it shows the open round. ``is_notice``: it is deleted after a minute.
-    ``is_silent``: it makes no notification sound. ``can_wait``: it yields to all other posts.
+    ``is_silent``: it makes no notification sound. ``can_wait``: it yields to all other calls.
     """
 
-    method: PostMethod
+    method: CallMethod
     messages: Sequence[OutgoingMessage]
     html: str
     keyboard: InlineKeyboardMarkup | None = None
@@ -72,12 +72,12 @@ class Post:
 
     @property
     def changes_board(self) -> bool:
-        return self.method in {PostMethod.EDIT_BOARD, PostMethod.REPLACE_BOARD}
+        return self.method in {CallMethod.EDIT_BOARD, CallMethod.REPLACE_BOARD}
 
     @property
     def goes_first(self) -> bool:
         """Whether it is a reveal or a board that somebody asked for."""
-        return self.method is PostMethod.REPLACE_BOARD and not self.is_silent
+        return self.method is CallMethod.REPLACE_BOARD and not self.is_silent
 
     @property
     def ends_round(self) -> bool:
@@ -100,7 +100,7 @@ def render_reveal(
     bot_link: str,
     *,
     is_late: bool,
-) -> Post:
+) -> Call:
     """Render the end of a round. It replaces the board, so that everyone sees who won.
 
     Earlier scores of that round are dropped. ``is_late``: the board already shows the next round,
@@ -112,8 +112,8 @@ def render_reveal(
     round_id = _find_round(reveal.content)
     of_round = [message for message in earlier if _find_round(message.content) == round_id]
     useless = [message for message in of_round if _is_counted_answer(message.content)]
-    method = PostMethod.SEND if is_late else PostMethod.REPLACE_BOARD
-    return Post(method, [reveal, *useless], html, keyboard, reveal.reply_to)
+    method = CallMethod.SEND if is_late else CallMethod.REPLACE_BOARD
+    return Call(method, [reveal, *useless], html, keyboard, reveal.reply_to)
 
 
 def find_board_messages(
@@ -163,7 +163,7 @@ def find_separate_messages(
     below: int,
     is_due: bool,
 ) -> Sequence[OutgoingMessage]:
-    """Return the messages that need a post of their own now, or none if the board goes first."""
+    """Return the messages that need a call of their own now, or none if the board goes first."""
     # The oldest message decides, so neither the board nor the other messages starve.
     if is_due and messages[0] in board_messages:
         return []
@@ -188,23 +188,23 @@ def refuse_new_board(messages: Sequence[OutgoingMessage]) -> Sequence[OutgoingMe
     return answered
 
 
-def plan_board(method: PostMethod, room: Room, messages: Sequence[OutgoingMessage]) -> Post:
-    """Return the board's post without its content, which ``render_board`` adds.
+def plan_board(method: CallMethod, room: Room, messages: Sequence[OutgoingMessage]) -> Call:
+    """Return the board's call without its content, which ``render_board`` adds.
 
     It makes a sound only if it is the round's first board, or was asked for.
     """
     is_silent = room.board_message is not None and not _is_board_requested(messages)
-    return Post(method, messages, html="", is_board=True, is_silent=is_silent)
+    return Call(method, messages, html="", is_board=True, is_silent=is_silent)
 
 
 def render_board(
-    post: Post, board: Board, renderer: Renderer, room: Room, miniapp_url: str | None
-) -> Post:
-    answers = _find_board_answers(post.messages)
+    call: Call, board: Board, renderer: Renderer, room: Room, miniapp_url: str | None
+) -> Call:
+    answers = _find_board_answers(call.messages)
     contents = [answer.content for answer in answers if isinstance(answer.content, GuessResult)]
     html = renderer.render_board(board, contents)
     keyboard = keyboards.build_board_keyboard(renderer, room.id, board, miniapp_url)
-    return replace(post, html=html, keyboard=keyboard)
+    return replace(call, html=html, keyboard=keyboard)
 
 
 def find_menu(messages: Sequence[OutgoingMessage]) -> SettingsMenu | None:
@@ -218,15 +218,15 @@ def find_menu(messages: Sequence[OutgoingMessage]) -> SettingsMenu | None:
 
 def render_menu(
     menu: SettingsMenu, view: SettingsView, messages: Sequence[OutgoingMessage], renderer: Renderer
-) -> Post:
+) -> Call:
     """Render a page, which also answers the earlier presses in its menu.
 
-    A menu shares its post with nothing else, because the next edit would erase that.
+    A menu shares its message with nothing else, because the next edit would erase that.
     """
     carried = [message for message in messages if _is_same_menu(message.content, menu)]
     html = settings_menu.render_page(renderer, menu.page, view)
     keyboard = menu_keyboards.build_menu_keyboard(renderer, menu.page, view)
-    return Post(PostMethod.SHOW_MENU, carried, html, keyboard, menu_id=menu.message_id)
+    return Call(CallMethod.SHOW_MENU, carried, html, keyboard, menu_id=menu.message_id)
 
 
 def _is_same_menu(content: Message, menu: SettingsMenu) -> bool:
@@ -235,8 +235,8 @@ def _is_same_menu(content: Message, menu: SettingsMenu) -> bool:
 
 def render_message(
     room: Room, messages: Sequence[OutgoingMessage], renderer: Renderer, bot_link: str
-) -> Post:
-    """Merge as many messages as fit one post. The text is empty if only the board changed."""
+) -> Call:
+    """Merge as many messages as fit one call. The text is empty if only the board changed."""
     commented_post = _find_commented_post(messages[0])
     in_place = [message for message in messages if _find_commented_post(message) == commented_post]
     together = _keep_one_round(in_place)
@@ -249,8 +249,8 @@ def render_message(
     # A private chat keeps all answers: a player may come back to it much later.
     is_notice = not room.is_private and all(_is_notice(message.content) for message in carried)
     is_digest = all(isinstance(message.content, Digest) for message in carried)
-    return Post(
-        PostMethod.SEND,
+    return Call(
+        CallMethod.SEND,
         carried,
         html,
         keyboard,
