@@ -47,16 +47,14 @@ class WebhookUrls:
 
     Attributes:
         wanted: the URL for this process's settings.
-        old: the URL that version 0.2 sets for the same settings. It has no ID.
     """
 
     def __init__(self, settings: Settings, installation_id: str) -> None:
         self._suffix = f"{PATH}?installation={installation_id}"
         self.wanted = f"{settings.public_url}{self._suffix}" if settings.public_url else ""
-        self.old = f"{settings.public_url}{PATH}" if settings.public_url else ""
 
     def is_foreign(self, url: str) -> bool:
-        return url not in {"", self.old} and not url.endswith(self._suffix)
+        return bool(url) and not url.endswith(self._suffix)
 
 
 class Route:
@@ -130,7 +128,7 @@ class Route:
         self._refuse_foreign(current_url)
         if current_url == self.urls.wanted:
             return False
-        if self.is_starting or current_url == self.urls.old:
+        if self.is_starting:
             return True
         if await self._is_used_by_other_bot(current_url):
             return False
@@ -142,9 +140,7 @@ class Route:
             )
         return True
 
-    def record_change(self, replaced_url: str) -> None:
-        if replaced_url and replaced_url == self.urls.old:
-            return  # during an upgrade, version 0.2 keeps setting its URL
+    def record_change(self) -> None:
         self._changed_at.append(time.monotonic())
 
     async def renew_lease(self) -> None:
