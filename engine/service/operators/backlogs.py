@@ -9,7 +9,7 @@ from engine import ids
 from engine.ids import RoomId
 from engine.lanes import GroupStats, Partitions, Stats
 from engine.service.core.context import Services
-from engine.service.play.intake import GuessPayload
+from engine.service.play.intake import GuessPayload, UnreadableGuessError
 from engine.store import search
 
 LATE_MS: Final = 30_000
@@ -45,9 +45,7 @@ def _count_age_from_receipt(room: GroupStats, now_ms: int) -> GroupStats:
     """A tapped guess has waited as an update before it was enqueued."""
     try:
         received_ms = GuessPayload.decode(room.oldest_payload).received_ms
-    except ValueError:  # the room has no guess, or an unreadable one
-        return room
-    if received_ms is None:
+    except UnreadableGuessError:  # also if the room has no guess
         return room
     return replace(room, oldest_ms=max(room.oldest_ms, now_ms - received_ms))
 
