@@ -1,6 +1,7 @@
 """Reads a queue without changing its jobs or limits."""
 
 import heapq
+import sys
 from collections.abc import Iterable
 from typing import Any, Final
 
@@ -11,6 +12,7 @@ from engine.lanes.jobs import (
     Record,
     State,
     Stats,
+    check_range,
     find_job_id,
     find_pending_seq,
     parse_lease,
@@ -67,14 +69,18 @@ class Inspector:
 
     async def count_lane(self, lane: str, groups: Iterable[str]) -> dict[str, int]:
         """Count a lane's waiting jobs by group, without zeros. A count can be slightly too high."""
+        ids.check(lane, argument="lane")
         depths: dict[str, int] = {}
-        for batch in split_for_scripts(groups):
+        for batch in split_for_scripts(map(ids.check, groups)):
             counts = await self._scripts.run("count_lane", lane, *batch)
             depths.update(zip(batch, counts, strict=True))
         return {group: depth for group, depth in depths.items() if depth}
 
     async def find_oldest_us(self, state: State, group: str) -> int | None:
-        """Return the lowest `Job.seq` of a group's jobs in a state, or None if it has none."""
+        """Return the lowest `Job.seq` of a group's jobs in a state, or None if it has none.
+
+        Unless the state is `State.WAITING`, only its first 1,000 jobs are compared.
+        """
         if state is State.WAITING:  # these entries begin with `seq`, so no payload is read
             entries = await self.read_entries(state, group)
             return min(map(find_pending_seq, entries), default=None)
@@ -108,6 +114,7 @@ class Inspector:
         Raises:
             BadId: waiting jobs were requested without a ``group``.
         """
+        check_range("count", count, 0, sys.maxsize)
         entries = (await self.read_entries(state, group))[:count]
         if not entries:
             return []
@@ -186,6 +193,8 @@ class Inspector:
 
     async def read_entries(self, state: State, group: str | None = None) -> list[bytes]:
         """Read the entries of a state, of a group or the whole queue, as in ``functions.lua``."""
+        if group is not None:
+            ids.check(group, argument="group")
         (entries,) = await self._server.run(("ZRANGE", self._build_key(state, group), 0, -1))
         if state is State.WAITING or group is None:
             return list(entries)

@@ -38,8 +38,8 @@ class Batch:
     """When their leases were last known to be fresh, on the monotonic clock."""
     scope: Scope = Scope.CLAIM
 
-    def get_next(self) -> list[Job]:
-        return self.jobs[:1] if self.scope is Scope.JOB else self.jobs[:]
+    def get_next(self, limit: int) -> list[Job]:
+        return self.jobs[:1] if self.scope is Scope.JOB else self.jobs[:limit]
 
     def remove_first(self, count: int) -> None:
         self.jobs = self.jobs[count:]

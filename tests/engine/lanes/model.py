@@ -76,7 +76,9 @@ class Model:
         taken: list[str] = []
         while state.ring and len(taken) < count:
             group = state.ring[0]
-            _, credit = self._visit or (group, int(state.gweight.get(group, 1)))
+            weight = int(state.gweight.get(group, 1))
+            _, credit = self._visit or (group, weight)
+            credit = min(credit, weight)
             taken.append(self._lease(group, lease_ms, now))
             state.served[group] = now
             self._visit = None if credit == 1 else (group, credit - 1)

@@ -178,3 +178,11 @@ async def test_hurried_group_is_next_unless_another_is_starving(lanes: Lanes, re
     await lanes.enqueue_many([Submission(room(2), job(5), b"", hurry=True)])
     (second,) = await lanes.claim(1, 60_000)
     assert second.id == job(0)
+
+
+async def test_lower_weight_shortens_a_visit_that_has_begun(lanes: Lanes) -> None:
+    await lanes.weight(room(0), 100)
+    await lanes.enqueue_many([Submission(room(it % 2), job(it), b"") for it in range(20)])
+    await lanes.claim(1, 60_000)
+    await lanes.weight(room(0), 1)
+    assert [it.group for it in await lanes.claim(2, 60_000)] == [room(0), room(1)]

@@ -30,3 +30,8 @@ async def test_stats_add_up_and_name_the_deepest_groups_of_all(partitions: Parti
     stats = await partitions.stats(3, [room(1), room(99)])
     assert (stats.waiting, stats.groups) == (36, 8)
     assert [group.waiting for group in stats.deepest] == [8, 7, 6, 1, 0]
+
+
+def test_partitions_need_a_queue() -> None:
+    with pytest.raises(ValueError, match="at least one queue"):
+        Partitions([])
