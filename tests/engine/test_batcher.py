@@ -23,10 +23,11 @@ async def test_one_tick_of_requests_forms_batches_with_ordered_results() -> None
 
 async def test_cancelled_caller_does_not_affect_others() -> None:
     running = asyncio.Event()
+    may_end = asyncio.Event()
 
     async def answer(keys: list[str]) -> list[str]:
         running.set()
-        await asyncio.sleep(0.01)
+        await may_end.wait()
         return keys
 
     batcher = Batcher(answer, limit=10)
@@ -35,6 +36,8 @@ async def test_cancelled_caller_does_not_affect_others() -> None:
     first.cancel()
     await running.wait()
     second.cancel()
+    await asyncio.wait([second])
+    may_end.set()
     assert await third == "c"
     assert first.cancelled()
     assert second.cancelled()

@@ -84,11 +84,11 @@ async def test_endless_hold_does_not_cause_busy_polling(
     assert time.monotonic() - began_s >= 0.05
 
 
-async def test_paused_queue_blocks_workers_until_resumed(lanes: Lanes) -> None:
+async def test_paused_queue_blocks_workers_until_resumed(lanes: Lanes, redis: Redis) -> None:
     await lanes.pause_queue()
     await lanes.enqueue(room(1), job(1), b"")
     taker = asyncio.create_task(_take_one(lanes))
-    await asyncio.sleep(0.05)
+    await wait_until(lambda: _count_blocked(redis), "it is blocked")
     assert not taker.done()
     await lanes.resume_queue()
     async with asyncio.timeout(TIMEOUT_S):

@@ -38,7 +38,7 @@ async def test_second_poll_interrupts_a_long_poll(
     telegram: FakeTelegram, bot: Bot, room: Chat, ana: User
 ) -> None:
     older = asyncio.create_task(bot.get_updates(timeout=20))
-    await asyncio.wait({older}, timeout=0.1)
+    await wait_until(lambda: bool(telegram.updates._waiting_poll), "the older poll waits")
     async with connect(telegram.url, telegram.token) as second_process:
         newer = asyncio.create_task(second_process.get_updates(timeout=20))
         with pytest.raises(Conflict, match="terminated by other getUpdates"):
