@@ -107,6 +107,20 @@ def test_advice_for_other_damage_works_and_says_what_is_lost(
     assert start_and_read_keys(data_dir) == kept
 
 
+def test_zeros_after_a_power_cut_during_a_rewrite_are_trimmed(data_dir: Path) -> None:
+    """A rewrite begins a second incremental file. The numbers must not be compared as text."""
+    folder = data_dir / FOLDER
+    older = (folder / INCREMENT).rename(folder / "appendonly.aof.9.incr.aof")
+    newer = folder / "appendonly.aof.10.incr.aof"
+    newer.write_bytes(b"*3\r\n$3\r\nSET\r\n$6\r\nfourth\r\n$1\r\nx\r\n" + ZEROS)
+    (folder / MANIFEST).write_text(
+        f"file {BASE} seq 1 type b\n"
+        f"file {older.name} seq 9 type i\n"
+        f"file {newer.name} seq 10 type i\n"
+    )
+    assert start_and_read_keys(data_dir) == ALL_KEYS | {b"fourth"}
+
+
 def test_manifest_that_is_lost_during_a_rewrite_is_not_guessed(data_dir: Path) -> None:
     (data_dir / FOLDER / "appendonly.aof.2.incr.aof").touch()
     (data_dir / FOLDER / MANIFEST).unlink()

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 from redis.asyncio import Redis
 
 from bot.settings import Settings
 from bot.telegram.outbound import messenger
-from engine import redis_keys
-from engine.game.messages import AdminAction, Message
+from engine import ids, redis_keys
+from engine.game.messages import AdminAction, GuessResult, Message, ScoredGuess
+from engine.ids import PlayerId
 from engine.service.core.context import Services
 from engine.service.core.directory import read_rooms
 from engine.service.core.work import unit_of_work
@@ -99,6 +102,22 @@ async def test_late_messages_leave_the_next_round_its_board_and_its_answers(
     board = await group.wait_for(f"{ben.first_name}\u2069")
     assert "Round 2" in board.text
     assert not any("counting the last guesses" in sent.text for sent in group.sent)
+
+
+async def test_reveal_drops_earlier_scores_but_not_the_answer_to_a_late_guess(
+    services: Services, bot: Settings, redis: Redis, group: Chat, ana: User
+) -> None:
+    await start_round(bot, group, ana)
+    round_id = (await read_round(bot, group)).id
+    guess = ScoredGuess(("🍎", "🍌", "🍇", "🍒"), 200, "Mira", PlayerId(ids.brand(ids.PLAYER, 1)))
+    scored = GuessResult(guess, "scored", round=round_id)
+    late = GuessResult(replace(guess, name="Olga"), "late", round=round_id)
+    reveal = await end_without_reveal(services, bot, group)
+    async with hold_messages(redis):
+        await send_late(services, bot, group, scored, late, reveal)
+    answer = await group.wait_for("a moment too late")
+    assert "Olga" in answer.text
+    assert not any("Mira" in sent.text for sent in group.sent)
 
 
 async def test_late_reveal_does_not_delete_the_next_board(

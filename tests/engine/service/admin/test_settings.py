@@ -116,12 +116,14 @@ async def test_ignored_admin_still_changes_the_settings(room: Room) -> None:
     assert await room.messages(SettingsMenu)
 
 
+@pytest.mark.parametrize("thread", [7, 0], ids=["a topic", "General"])
 async def test_refusal_names_the_game_topic_until_topics_are_switched_off(
-    services: Services,
+    services: Services, thread: int
 ) -> None:
-    await Room(services, thread=7, has_topics=True).choose(Setting.TOPIC, ON)
+    await Room(services, thread=thread, has_topics=True).choose(Setting.TOPIC, ON)
     other = Room(services, thread=8, has_topics=True)
-    assert await other.run(other.press(BEN), "/newgame") == Refusal(Reason.OTHER_TOPIC, thread=7)
+    refusal = await other.run(other.press(BEN), "/newgame")
+    assert refusal == Refusal(Reason.OTHER_TOPIC, thread=thread)
     assert await Room(services).post("/newgame") is Outcome.ACCEPTED
 
 
