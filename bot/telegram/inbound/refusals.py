@@ -10,7 +10,6 @@ from engine.game.messages import Reason, Refusal
 from engine.game.model import Account
 from engine.game.request_id import flood_request_id
 from engine.service.admin.access import is_ignored
-from engine.service.core import tasks
 from engine.service.core.context import Services
 from engine.service.core.metrics import Rejection
 from engine.service.core.requests import Request, notify_of_flood
@@ -27,7 +26,7 @@ class RefusedUpdates:
             self._services.metrics.count_rejection(rejection, len(envelopes))
         one_per_chat = {envelope.chat_ref: envelope for envelope in envelopes}
         for envelope in one_per_chat.values():
-            tasks.spawn(self._notify_chat(envelope))
+            self._services.background.spawn(self._notify_chat(envelope))
 
     async def _notify_chat(self, refused: Envelope) -> None:
         message = refused.content.get("message") if refused.is_press else refused.content

@@ -1,0 +1,24 @@
+"""Background tasks end before their services close."""
+
+import asyncio
+
+import pytest
+
+from bot.runtime.startup import open_services
+from bot.settings import load_settings
+
+
+@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+async def test_no_background_task_outlives_its_services(
+    redis_url: str, migrated_database_url: str
+) -> None:
+    """Such a task would open a new connection to the database, which nothing closes."""
+    tasks_before = asyncio.all_tasks()
+    async with open_services(load_settings(), redis_url, migrated_database_url) as services:
+
+        async def write_forever() -> None:
+            while True:
+                await services.database.check_writable()
+
+        services.background.spawn(write_forever())
+    assert asyncio.all_tasks() <= tasks_before
