@@ -55,6 +55,14 @@ def test_only_the_profile_https_listens_outside_the_host() -> None:
             assert port.startswith("127.0.0.1:") or service["profiles"] == ["https"]
 
 
+def test_grafana_has_no_admin_with_a_public_password() -> None:
+    settings = SERVICES["grafana"]["environment"]
+    assert settings["GF_SECURITY_DISABLE_INITIAL_ADMIN_CREATION"] == "true"
+    # The volume of an older installation still has that admin.
+    assert settings["GF_AUTH_DISABLE_LOGIN_FORM"] == "true"
+    assert settings["GF_AUTH_BASIC_ENABLED"] == "false"
+
+
 def test_load_test_has_its_own_data_and_talks_only_to_the_simulator() -> None:
     settings = dotenv_values(ROOT / "loadtest/compose.env")
     command = SERVICES["loadtest"]["entrypoint"]
