@@ -64,12 +64,10 @@ def test_several_values_run_every_possible_combination() -> None:
         ("--scenario miniapp --via polling", "use --via webhook"),
         ("--scenario crowd --flooding-rooms 2", "floods one room"),
         ("--web --scenario all", "one run"),
-        ("--redis-url redis://x", "--setup staging"),
         ("--setup staging", "--listen"),
         ("--setup staging up", "alone"),
         ("--setup staging --variant fifo", "leave out"),
         ("--setup staging --scenario backlog", "--setup up or workers"),
-        ("--setup staging --listen localhost:1 --redis-url redis://x", "both"),
     ],
 )
 def test_wrong_option_gets_one_line(
@@ -78,6 +76,21 @@ def test_wrong_option_gets_one_line(
     assert main(line.split()) == 2
     (error,) = capsys.readouterr().err.splitlines()
     assert advice in error
+
+
+def test_staging_has_a_random_token_and_reads_its_urls_from_the_environment(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    arguments = ["--setup", "staging", "--listen", "localhost:1"]
+    monkeypatch.delenv("DATABASE_URL", raising=False)
+    monkeypatch.setenv("REDIS_URL", "redis://:hunter2@cache")
+    assert main(arguments) == 2
+    assert "both" in capsys.readouterr().err
+    monkeypatch.setenv("DATABASE_URL", "postgresql://bot:hunter2@db/game")
+    options = parse_options(arguments)
+    assert options.redis_url == "redis://:hunter2@cache"
+    assert options.token != parse_options(arguments).token
+    assert parse_options([]).redis_url is None
 
 
 def test_missing_library_gets_one_line(

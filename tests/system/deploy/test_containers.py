@@ -67,7 +67,7 @@ def test_load_test_has_its_own_data_and_talks_only_to_the_simulator() -> None:
     settings = dotenv_values(ROOT / "loadtest/compose.env")
     command = SERVICES["loadtest"]["entrypoint"]
     assert settings["CODEMOJEX_TELEGRAM_API"] == f"http://{command[command.index('--listen') + 1]}"
-    assert settings["TELEGRAM_TOKEN"] == FakeTelegram().token
+    assert settings["TELEGRAM_TOKEN"] == settings["LOADTEST_TOKEN"]
     assert settings["COMPOSE_PROJECT_NAME"] != "codemojex"
 
 
