@@ -1,4 +1,4 @@
-"""Waits for conditions, so that tests and benchmarks never sleep."""
+"""Waits for conditions, so that tests and benchmarks needn't guess how long something takes."""
 
 from __future__ import annotations
 

@@ -2,6 +2,7 @@
 
 A manifest lists a base file, which is a snapshot, and incremental files with the later commands:
 https://valkey.io/topics/persistence/
+The incremental files have no checksums, so damage inside a stored value goes unnoticed.
 """
 
 import filecmp

@@ -52,6 +52,9 @@ class ChatAdmins:
 
     Each process has its own lists, but only one process handles the update about a promotion, a
     demotion or a departure. It stores the change in Redis, where it overrides all older lists.
+
+    That update waits in the chat's backlog. Meanwhile a demoted admin can still pause. A new
+    admin's commands wait there too until the next list arrives, and later ones may overtake them.
     """
 
     def __init__(self, services: Services, bot: Bot) -> None:

@@ -64,7 +64,8 @@ def _find_possible_post(message: Message) -> int | None:
     """Return the first message of a thread, if it may be a channel post.
 
     A reply to a comment looks like a reply to any other reply. The messenger finds out which it
-    was when it replies to the first message.
+    was when it replies to the first message. So outside of comments, the first board may quote the
+    start of a thread. Under another post, a guess or ``/board`` may be answered only on the board.
     """
     replied = message.reply_to_message
     if message.chat.is_forum or (replied and replied.message_id == message.message_thread_id):

@@ -61,7 +61,8 @@ class Route:
     """The route that this process wants.
 
     A starting bot replaces any route of its installation. A running bot restores its route only
-    if no other bot uses the current one, so a rolling deploy ends with the new settings.
+    if no other bot uses the current one, so a rolling deploy ends with the new settings. After a
+    rollback, updates wait up to 40 s, until the lease of the abandoned webhook has expired.
     """
 
     def __init__(self, urls: WebhookUrls, bot: Bot, redis: RedisClient) -> None:
@@ -106,7 +107,10 @@ class Route:
                     await polling_lock.release()
 
     async def _refuse_other_poller(self) -> None:
-        """Interrupt the other poller, if there is one. Its next poll then interrupts ours."""
+        """Interrupt the other poller, if there is one. Its next poll then interrupts ours.
+
+        A busy or distant poller may poll too late to be noticed. One of the two bots exits later.
+        """
         fields = {"limit": 1, "timeout": _TRIAL_POLL_S}
         try:
             for _ in range(_MAX_TRIAL_POLLS):  # a waiting update ends a trial poll early

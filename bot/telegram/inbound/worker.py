@@ -4,7 +4,8 @@ An admin's ``/pause`` or other control is one job in the chat's urgent group, so
 chat's backlog. A control also goes there while its sender's rights are unknown.
 
 An update that needs more memory than Redis has is dropped. If it waited, so would the backlog
-behind it, and nothing would free the memory.
+behind it, and nothing would free the memory. If a player's first taps were dropped, the later ones
+still go into the draft.
 """
 
 import asyncio
@@ -30,8 +31,9 @@ from engine.service.core.metrics import Rejection
 _OPTIONS: Final = WorkerOptions(
     batch=100, concurrency=300, lease_ms=4_000, grace_ms=1_000, is_exclusive=True
 )
+"""A killed bot's updates wait for ``lease_ms``. A slow chat delays claims by ``patience_ms``."""
 _MAX_CONTROLS: Final = 100
-"""How many controls of a chat are put in order at a time."""
+"""How many controls of a chat are put in order. Beyond that, different admins take turns."""
 
 
 def build_job(envelope: Envelope) -> Submission:

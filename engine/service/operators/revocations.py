@@ -1,6 +1,9 @@
 """Revokes console links. A link is identified by the Unix time at which it was issued.
 
 A revocation is an entry in the operators' history, so it survives the loss of Redis.
+
+After the clock is set back, a new revocation misses the links that were issued while it was ahead.
+A revocation from that time refuses new links until the clock has caught up.
 """
 
 import time
