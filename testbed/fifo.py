@@ -1,0 +1,73 @@
+"""One FIFO queue in place of the lanes: the control of the load test and of the demo.
+
+It is a patch, so no setting of the product can turn it on.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import Any, Final
+from unittest.mock import patch
+
+from engine.lanes import NO_CAP, Admission, Job, Lanes, Submission
+
+FIFO_GROUP: Final = "ROM00000000001"
+
+
+class FifoLanes(Lanes):
+    """While its switch is on, it puts all new jobs into one lane without a cap.
+
+    The switch is a key in Redis, so it works at once in every process.
+    """
+
+    async def switch(self, *, is_fifo: bool) -> None:
+        """Waiting jobs stay where they are, and can still be claimed."""
+        await self.server.run(("SET", f"{self._prefix}fifo", int(is_fifo)))
+
+    async def is_fifo(self) -> bool:
+        (switch,) = await self.server.run(("GET", f"{self._prefix}fifo"))
+        return bool(switch == b"1")
+
+    async def enqueue(self, *arguments: Any, **options: Any) -> Admission:
+        if not await self.is_fifo():
+            return await super().enqueue(*arguments, **options)
+        (admission,) = await self._enqueue_in_one_lane([Submission(*arguments, **options)])
+        return admission
+
+    async def enqueue_many(
+        self, submissions: Iterable[Submission], **options: Any
+    ) -> list[Admission]:
+        if not await self.is_fifo():
+            return await super().enqueue_many(submissions, **options)
+        return await self._enqueue_in_one_lane(submissions)
+
+    async def claim(self, *arguments: Any, **options: Any) -> list[Job]:
+        return [_unwrap(job) for job in await super().claim(*arguments, **options)]
+
+    async def _enqueue_in_one_lane(self, jobs: Iterable[Submission]) -> list[Admission]:
+        return await super().enqueue_many(map(_wrap, jobs), cap=NO_CAP, lane_cap=NO_CAP)
+
+
+def _wrap(job: Submission) -> Submission:
+    """Move a job's group and lane into its payload."""
+    payload = f"{job.group} {job.lane or job.group} ".encode() + job.payload
+    return replace(job, group=FIFO_GROUP, lane=None, payload=payload)
+
+
+def _unwrap(job: Job) -> Job:
+    if job.group != FIFO_GROUP:
+        return job
+    group, lane, payload = job.payload.split(b" ", 2)
+    return job._replace(group=group.decode(), lane=lane.decode(), payload=payload)
+
+
+@contextmanager
+def replace_queues(kinds: Mapping[str, type[Lanes]]) -> Iterator[None]:
+    """Make this process build queues from other classes, by name. ``cm`` holds the guesses."""
+
+    def build_queue(redis: Any, name: str, **options: Any) -> Lanes:
+        kind = kinds.get(name, Lanes)
+        return kind(redis, name, **options)
+
+    with patch("bot.runtime.queues.Lanes", build_queue):
+        yield
