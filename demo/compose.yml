@@ -1,4 +1,4 @@
-# The demo on PostgreSQL with two workers. It needs no token, ignores .env and keeps no data.
+# The demo on PostgreSQL with two workers. It makes up its token, and ignores your .env.
 #
 #   docker compose -f demo/compose.yml up --build     then open http://127.0.0.1:8000
 
@@ -8,8 +8,11 @@ x-program: &program
   image: codemojex-demo
   pull_policy: never # the service `migrate` builds it
   init: true
+  entrypoint: [python, -m, demo.guess_queue]
+  working_dir: /var/tmp # has the .env with the token
+  volumes: ["./:/src/demo:ro", "../testbed:/src/testbed:ro", "token:/var/tmp"]
   environment:
-    TELEGRAM_TOKEN: 4242:FAKE-token-that-opens-nothing-at-all-00
+    PYTHONPATH: /src
     CODEMOJEX_TELEGRAM_API: http://demo:8081
     CODEMOJEX_CALLS_PER_SECOND: 0
     CODEMOJEX_LISTEN: 0.0.0.0:8080
@@ -24,8 +27,6 @@ services:
   demo:
     <<: *program
     entrypoint: [python, -m, demo, --compose]
-    working_dir: /src
-    volumes: ["./:/src/demo:ro", "../testbed:/src/testbed:ro"]
     ports: ["127.0.0.1:8000:8000"]
 
   bot:
@@ -41,7 +42,11 @@ services:
   migrate:
     <<: *program
     build: {context: .., dockerfile: deploy/Dockerfile}
-    command: [migrate]
+    entrypoint: [sh, -ec]
+    command:
+      - |
+        test -s .env || python -c "import secrets; print('TELEGRAM_TOKEN=4242:' + secrets.token_urlsafe(26))" > .env
+        codemojex migrate
     depends_on:
       postgres: {condition: service_healthy}
 
@@ -57,3 +62,6 @@ services:
     tmpfs: [/var/lib/postgresql]
     attach: false
     healthcheck: {test: [CMD, pg_isready, --host, 127.0.0.1], interval: 1s, retries: 60}
+
+volumes:
+  token:

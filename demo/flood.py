@@ -1,137 +1,178 @@
-"""The chats that you don't see: one that floods, and a quiet one."""
+"""The experiment: another room sends the same flood to one FIFO queue, or to the lanes."""
 
 import asyncio
 import itertools
-import time
-from typing import Final
+import random
+from dataclasses import asdict, dataclass
+from typing import Final, Literal
 
 from demo.chat import list_visible
 from demo.friends import read_game
-from demo.stopwatch import Sender, Stopwatch
-from engine.game.model import Room
-from engine.game.operations import Operator
-from engine.lanes import GroupStats
+from demo.guess_queue import GuessQueue
+from demo.stopwatch import Stopwatch
+from engine.game.request_id import RequestId, message_request_id
+from engine.ids import RoomId
 from engine.service.core.context import Services
-from engine.service.operators.actions import set_room_limits
-from testbed.fake_telegram import FakeTelegram
+from testbed.fake_telegram import Chat
+from testbed.fifo import FIFO_GROUP
 
 # The page, static/index.html, quotes the next three figures.
-_GUESSES_PER_S: Final = 200
-_LOW_CEILING: Final = 1
-_LOW_CEILING_DURATION_S: Final = 20
-_DURATION_S: Final = 30
-_TICK_S: Final = 0.1
-_OVERLOAD: Final = 1.5
-"""Guesses sent per scored guess under the low ceiling, so that fast machines get a backlog too."""
-_MAX_BACKLOG: Final = 4_500
-"""Below the room's cap, so that no guess is refused."""
-_OPERATOR: Final = Operator("Demo", "terminal")
+DURATION_S: Final = 20
+_SENT_PER_S: Final = 50
+_YOUR_GUESS_S: Final = 3
+_TICKS_PER_S: Final = 10
+_PLAYER_COUNT: Final = 200
+_CHECK_S: Final = 0.05
+"""How often the stopwatch looks for scores. A measured wait is too long by up to this much."""
+
+QueueKind = Literal["fifo", "lanes"]
 
 
-class BackgroundChat:
-    """A chat whose players type wrong guesses in turn. Its round lasts a day."""
+@dataclass(slots=True)
+class _Run:
+    """``scored`` counts the flooding room's guesses."""
 
-    def __init__(
-        self, services: Services, telegram: FakeTelegram, title: str, player_count: int
-    ) -> None:
-        players = [telegram.user(f"Player {number + 1}") for number in range(player_count)]
-        self.chat = telegram.supergroup(title, *players)
+    duration_s: int
+    stopwatch: Stopwatch
+    phase: Literal["flooding", "clearing", "done"] = "flooding"
+    sent: int = 0
+    scored: int = 0
+
+
+class Flood:
+    """Runs one flood at a time, and keeps the latest result for each kind of queue."""
+
+    def __init__(self, services: Services, your_chat: Chat) -> None:
+        telegram = your_chat.telegram
+        players = [telegram.user(f"Player {number + 1}") for number in range(_PLAYER_COUNT)]
+        (queue,) = services.guesses.queues
+        assert isinstance(queue, GuessQueue)  # noqa: S101 - the demo has replaced it
+        self._queue = queue
         self._services = services
+        self._your_chat = your_chat
+        self._chat = telegram.supergroup("Flooders", *players)
         self._players = itertools.cycle(players)
+        self._runs: dict[QueueKind, _Run] = {}
+        self._requests = asyncio.Queue[tuple[QueueKind, int]]()
+        self.is_running = False
 
     async def open_round(self) -> None:
-        await self.chat.send(self.chat.owner, "/newgame classic 1440")
+        await self._chat.send(self._chat.owner, "/newgame classic 1440")
+        await self._chat.wait_for("Round 1")
 
-    async def type_guesses(self, count: int, stopwatch: Stopwatch, sender: Sender) -> None:
-        """Send guesses, and time the first one."""
-        _, round_ = await read_game(self._services, self.chat)
+    def time_your_guess(self, request_id: RequestId) -> None:
+        for run in self._runs.values():
+            if run.phase == "flooding":
+                run.stopwatch.time_guess("you", request_id)
+
+    def describe_runs(self) -> dict[QueueKind, dict[str, object]]:
+        return {kind: _describe(run) for kind, run in self._runs.items()}
+
+    def start(self, kind: QueueKind, duration_s: int) -> None:
+        if not self.is_running:
+            self.is_running = True
+            self._requests.put_nowait((kind, duration_s))
+
+    async def run_forever(self) -> None:
+        while True:
+            kind, duration_s = await self._requests.get()
+            await self._run(kind, duration_s)
+            self.is_running = False
+
+    async def _run(self, kind: QueueKind, duration_s: int) -> None:
+        """Flood while scoring is slow, and then wait until the backlog is scored at full speed."""
+        your_room = await self._ensure_round(self._your_chat)
+        flooding_room = await self._ensure_round(self._chat)
+        scored_before = await self._count_scored()
+        await self._queue.switch(is_fifo=kind == "fifo")
+        await self._queue.slow_down(duration_s)
+        run = _Run(duration_s, Stopwatch(self._services, [FIFO_GROUP, your_room, flooding_room]))
+        self._runs[kind] = run
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._send(run))
+            group.create_task(self._watch(run, scored_before))
+        await self._queue.switch(is_fifo=False)
+        run.phase = "done"
+
+    async def _ensure_round(self, chat: Chat) -> RoomId:
+        """Start a round if the last one is over. A paused room refuses that."""
+        room, round_ = await read_game(self._services, chat)
+        assert room is not None  # noqa: S101 - the page is served once both rooms exist
         if round_ is None:
-            await self.open_round()
+            await chat.send(chat.owner, "/newgame")
+        return room.id
+
+    async def _send(self, run: _Run) -> None:
+        for tick in range(run.duration_s * _TICKS_PER_S):
+            if tick == _YOUR_GUESS_S * _TICKS_PER_S:
+                await self._type_your_guess()
+            await self._type_flood(run, is_timed=tick % _TICKS_PER_S == _TICKS_PER_S // 2)
+            await asyncio.sleep((tick + 1) / _TICKS_PER_S - run.stopwatch.elapsed_s)
+        run.phase = "clearing"
+
+    async def _watch(self, run: _Run, scored_before: int) -> None:
+        """Measure until the flood is over and its backlog is scored."""
+        is_over = False
+        while not is_over:
+            await asyncio.sleep(_CHECK_S)
+            is_over = run.phase == "clearing" and not await self._has_backlog()
+            await run.stopwatch.look_for_scores()
+            run.scored = await self._count_scored() - scored_before
+
+    async def _type_your_guess(self) -> None:
+        """Type a wrong guess in your name, so that both runs have one at the same moment."""
+        chat = self._your_chat
+        _, round_ = await read_game(self._services, chat)
+        if round_ is None:
+            return
+        guess = round_.secret
+        while guess == round_.secret:
+            guess = tuple(random.sample(round_.keyboard, round_.size.places))
+        message = await chat.send(chat.owner, "".join(round_.theme.emoji_of(guess)))
+        self.time_your_guess(message_request_id(chat.id, message.id))
+
+    async def _type_flood(self, run: _Run, *, is_timed: bool) -> None:
+        """Send the guesses of one tick."""
+        room, round_ = await read_game(self._services, self._chat)
+        if room is None or round_ is None or room.is_paused:
             return
         self._forget_messages()
         (emoji,) = round_.theme.emoji_of(round_.keyboard[:1])
         guess = emoji * round_.size.places  # it is scored, but can't win
-        messages = [await self.chat.send(next(self._players), guess) for _ in range(count)]
-        if messages:
-            stopwatch.time_message(sender, messages[0])
+        for _ in range(_SENT_PER_S // _TICKS_PER_S):
+            message = await self._chat.send(next(self._players), guess)
+            run.sent += 1
+        if is_timed:
+            run.stopwatch.time_guess("flood", message_request_id(self._chat.id, message.id))
 
     def _forget_messages(self) -> None:
         """Save memory: the bot needs only the messages that it may still edit or delete."""
-        self.chat.sent.clear()
-        bot = self.chat.telegram.bot
-        kept = [each for each in list_visible(self.chat) if each.sender is bot]
-        self.chat.messages = {each.id: each for each in kept}
+        self._chat.sent.clear()
+        bot = self._chat.telegram.bot
+        kept = [each for each in list_visible(self._chat) if each.sender is bot]
+        self._chat.messages = {each.id: each for each in kept}
 
-
-class Flood:
-    """Floods a room while its ceiling is lowered, and then with the default ceiling.
-
-    ``low_from`` and ``low_until`` are the times of the latest lowered ceiling, by the monotonic
-    clock.
-    """
-
-    def __init__(self, services: Services, flooders: BackgroundChat, stopwatch: Stopwatch) -> None:
-        self.low_from = 0.0
-        self.low_until = 0.0
-        self._ends_at = 0.0
-        self._services = services
-        self._flooders = flooders
-        self._stopwatch = stopwatch
-        self._started = asyncio.Event()
-
-    @property
-    def seconds_left(self) -> float:
-        return max(0, self._ends_at - time.monotonic())
-
-    def start(self) -> None:
-        if self.seconds_left:
-            return
-        self.low_from = time.monotonic()
-        self.low_until = self.low_from + _LOW_CEILING_DURATION_S
-        self._ends_at = self.low_from + _DURATION_S
-        self._started.set()
-
-    async def read_queue(self) -> GroupStats:
-        room = await self._read_room()
-        stats = await self._services.guesses.stats(0, [room.id])
-        return stats.deepest[0]
-
-    async def run_once(self) -> None:
-        """Wait for ``start``, and then flood."""
-        await self._started.wait()
-        self._started.clear()
-        await self._set_ceiling(_LOW_CEILING)
-        await self._send_until(self.low_until)
-        await self._set_ceiling(None)
-        await self._send_until(self._ends_at)
-
-    async def _set_ceiling(self, ceiling: int | None) -> None:
-        room = await self._read_room()
-        await set_room_limits(self._services, _OPERATOR, room.id, {"ceiling": ceiling})
-
-    async def _send_until(self, ends_at: float) -> None:
-        sent_at = time.monotonic()
-        scored_before = await self._count_scored()
-        while sent_at < ends_at:
-            await asyncio.sleep(_TICK_S)
-            queue = await self.read_queue()
-            scored = await self._count_scored()
-            now = time.monotonic()
-            due = min(1, now - sent_at) * _GUESSES_PER_S
-            if queue.ceiling == _LOW_CEILING:
-                due = max(due, _OVERLOAD * (scored - scored_before))
-            count = min(round(due), _MAX_BACKLOG - queue.waiting)
-            if queue.is_paused:
-                count = 0
-            await self._flooders.type_guesses(count, self._stopwatch, "flood")
-            sent_at = now
-            scored_before = scored
+    async def _has_backlog(self) -> bool:
+        """Whether guesses wait at Telegram, or in a group that the operator has not paused."""
+        if self._chat.telegram.updates:
+            return True
+        stats = await self._queue.inspector.stats()
+        return stats.in_flight > 0 or any(not group.is_paused for group in stats.deepest)
 
     async def _count_scored(self) -> int:
-        _, round_ = await read_game(self._services, self._flooders.chat)
+        _, round_ = await read_game(self._services, self._chat)
         return round_.guess_count if round_ else 0
 
-    async def _read_room(self) -> Room:
-        room, _ = await read_game(self._services, self._flooders.chat)
-        assert room is not None  # noqa: S101 - the page is served once all rooms exist
-        return room
+
+def _describe(run: _Run) -> dict[str, object]:
+    waits = run.stopwatch.list_waits()
+    if run.phase == "done":  # the operator may have paused or drained a room
+        waits = [wait for wait in waits if wait.scored_s is not None]
+    return {
+        "phase": run.phase,
+        "duration_s": run.duration_s,
+        "elapsed_s": run.stopwatch.elapsed_s,
+        "sent": run.sent,
+        "scored": run.scored,
+        "waits": [asdict(wait) for wait in waits],
+    }

@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import math
 import random
 import time
 from collections import deque
@@ -11,7 +12,6 @@ from bot.telegram import callback_data
 from bot.telegram.callback_data import Action, AddEmoji, EraseEmoji, SubmitGuess
 from bot.terminal.friends import CasualPlayer
 from demo.chat import list_visible
-from demo.stopwatch import Stopwatch
 from engine.game.clues import Codes, mark_last
 from engine.game.model import ChatLocation, Room, Round
 from engine.service.core.context import Services
@@ -21,9 +21,11 @@ from testbed.fake_telegram import Chat, Press, User
 _TOAST_TIMEOUT_S: Final = 15
 """Telegram's apps wait this long for the answer to a press."""
 _PACE_S: Final = 9
-_HURRIED_PACE_S: Final = 2
-_HEAD_START_MS: Final = 300_000
-"""For this long, the friends leave the winning guess to you."""
+_PATIENCE_S: Final = 20
+"""For this long after you open the page, the friends leave the first guess to you."""
+_REACTION_S: Final = 4
+_HEAD_START_S: Final = 300
+"""For this long after you open the page, the friends leave the winning guess to you."""
 _rng: Final = random.Random()  # noqa: S311 - for guesses of simulated players
 
 
@@ -52,42 +54,43 @@ def _misplace(secret: Codes) -> Codes:
 class Friends:
     """Mira and Kai tap their guesses, and Theo types his. They never start a round."""
 
-    def __init__(self, services: Services, chat: Chat, stopwatch: Stopwatch) -> None:
+    def __init__(self, services: Services, chat: Chat) -> None:
         self._services = services
         self._chat = chat
-        self._stopwatch = stopwatch
         self._theo = chat.telegram.user("Theo")
         tappers = [chat.telegram.user("Mira"), chat.telegram.user("Kai")]
         self._turns = itertools.cycle([*tappers, self._theo])
-        self._guessed_at = 0.0
+        self._visited_at = math.inf
+        self._next_turn_at = math.inf
         self._tried: deque[Codes] = deque(maxlen=100)
 
-    async def take_turn(self, *, is_hurried: bool, may_type: bool) -> None:
-        """Make a guess if it is time.
+    def notice_visitor(self) -> None:
+        """Nobody plays before the page is opened."""
+        if self._visited_at == math.inf:
+            self._visited_at = time.monotonic()
+            self._next_turn_at = self._visited_at + _PATIENCE_S
 
-        Args:
-            is_hurried: guess more often, to give the plot more points.
-            may_type: False keeps the board in place, since a typed guess pushes it up.
-        """
-        pace_s = _HURRIED_PACE_S if is_hurried else _PACE_S
-        if time.monotonic() < self._guessed_at + pace_s:
-            return
+    async def take_turn(self, *, may_type: bool) -> None:
+        """Make a guess if it is time. A typed guess moves the board, unlike a tapped one."""
         room, round_ = await read_game(self._services, self._chat)
         if room is None or round_ is None or room.is_paused:
             return
+        if round_.guess_count and not self._tried:  # you have made the first guess
+            self._next_turn_at = min(self._next_turn_at, time.monotonic() + _REACTION_S)
+        if time.monotonic() < self._next_turn_at:
+            return
         guess = self._choose_guess(round_)
         self._tried.append(guess)
-        self._guessed_at = time.monotonic()
+        self._next_turn_at = time.monotonic() + _PACE_S
         friend = next(self._turns)
         if friend is self._theo and may_type:
-            message = await self._chat.send(friend, "".join(round_.theme.emoji_of(guess)))
-            self._stopwatch.time_message("quiet", message)
+            await self._chat.send(friend, "".join(round_.theme.emoji_of(guess)))
         else:
             await self._tap_guess(friend, room, round_, guess)
 
     def _choose_guess(self, round_: Round) -> Codes:
         avoided = set(self._tried)
-        if round_.time_played_ms(self._services.clock.now_ms()) < _HEAD_START_MS:
+        if time.monotonic() < self._visited_at + _HEAD_START_S:
             avoided.add(round_.secret)
         marks = mark_last(round_.clues, round_.secret)
         player = CasualPlayer(round_.keyboard, round_.size.places, round_.clues, marks, _rng)
@@ -99,7 +102,6 @@ class Friends:
             tap = await self._press(friend, room, AddEmoji(round_.id, round_.keyboard.index(code)))
             await read_toast(tap)
         press = await self._press(friend, room, SubmitGuess(round_.id))
-        self._stopwatch.time_press("quiet", press)
         toast = await read_toast(press)
         if "".join(round_.theme.emoji_of(guess)) in toast:
             return

@@ -1,9 +1,9 @@
-"""The demo's web page: your group, the Mini App, the flood's button and the measured waits."""
+"""The demo's web page: your group, the Mini App, the two floods and their waits."""
 
 import asyncio
 import secrets
 import time
-from functools import partial
+from dataclasses import dataclass
 from typing import Final, Literal
 
 from pydantic import BaseModel, Field, ValidationError
@@ -15,30 +15,34 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, RedirectResponse, Response
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
-from starlette.types import Message, Receive, Scope, Send
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from bot.telegram import callback_data
-from bot.telegram.links import link_daily
+from bot.telegram.links import TODAY, link_daily
 from bot.web.console.access import VALID_S, Grant
 from bot.web.miniapp.access import LocalAccess
 from bot.web.miniapp.app import MiniApp
 from demo.chat import STATIC, draw, list_visible
-from demo.flood import BackgroundChat, Flood
+from demo.flood import DURATION_S, Flood, QueueKind
 from demo.friends import Friends, read_game, read_toast
-from demo.stopwatch import CHECK_S, Stopwatch
 from engine.game.model import Account, ChatLocation
-from engine.service.core import directory
-from engine.service.core.context import Services
+from engine.game.request_id import Press, message_request_id
+from engine.ids import RoomId, RoundId
+from engine.service.core import directory, requests
+from engine.service.core.context import Outcome, Services
 from engine.service.core.tasks import repeat
+from engine.service.daily.groups import join_group
 from engine.service.play.intake import GuessIntake
 from testbed.fake_telegram import FakeTelegram
 
 _SHOWN_MESSAGES: Final = 60
-_SAMPLE_S: Final = 0.5
+_TURN_CHECK_S: Final = 0.5
 _TAPPING_S: Final = 15
 """For this long after a press, you are probably still tapping a guess."""
 _START_TIMEOUT_MS: Final = 120_000
 """In Docker Compose, the bot starts at the same time as the demo."""
+_POLICY: Final = "default-src 'self'; style-src 'self' 'unsafe-inline'; img-src data:"
+"""The page shows the bot's HTML as it is, so inline scripts must not run."""
 
 
 class _Action(BaseModel):
@@ -47,10 +51,55 @@ class _Action(BaseModel):
     verb: Literal["send", "press", "flood"]
     message: int = 0
     text: str = Field("", max_length=4_096)
+    queue: QueueKind = "lanes"
+    duration_s: int = Field(DURATION_S, ge=1, le=DURATION_S)  # the tests flood briefly
+
+
+@dataclass(frozen=True)
+class _GroupAccess(LocalAccess):
+    """Opens the daily from your group, so that its result counts there."""
+
+    location: ChatLocation
+
+    async def find_room(self, account: Account, start: str) -> RoomId:
+        if start == TODAY:
+            await join_group(self.services, self.location, account)
+        return await super().find_room(account, start)
+
+
+class _TimedIntake(GuessIntake):
+    """Times your guesses in the Mini App."""
+
+    def __init__(self, services: Services, flood: Flood) -> None:
+        super().__init__(services)
+        self._flood = flood
+
+    async def submit_codes(
+        self, request: requests.Request, round_id: RoundId, codes: tuple[str, ...]
+    ) -> Outcome:
+        self._flood.time_your_guess(request.request_id)
+        return await super().submit_codes(request, round_id, codes)
+
+
+def _add_policy(app: ASGIApp) -> ASGIApp:
+    """Let our page frame the Mini App, and let no other site frame either of them."""
+
+    async def serve(scope: Scope, receive: Receive, send: Send) -> None:
+        async def send_with_policy(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                headers = MutableHeaders(scope=message)
+                policy = headers.get("content-security-policy", _POLICY)
+                sources, _, _ = policy.partition("; frame-ancestors")
+                headers["content-security-policy"] = f"{sources}; frame-ancestors 'self'"
+            await send(message)
+
+        await app(scope, receive, send_with_policy)
+
+    return serve
 
 
 class Demo:
-    """You, your friends and two other groups. ``signing_key`` signs links to the console."""
+    """You, your friends and the flooding group. ``signing_key`` signs links to the console."""
 
     def __init__(
         self, services: Services, telegram: FakeTelegram, console_url: str, signing_key: bytes
@@ -63,19 +112,16 @@ class Demo:
         self._chat = telegram.supergroup("Friday Friends", self._you)
         telegram.private(self._you)  # the bot posts the result of your daily there
         self._pressed_at = 0.0
-        self._stopwatch = Stopwatch(services)
-        self._friends = Friends(services, self._chat, self._stopwatch)
-        self._book_club = BackgroundChat(services, telegram, "Book Club", player_count=4)
-        self._flooders = BackgroundChat(services, telegram, "Flooders", player_count=200)
-        self._flood = Flood(services, self._flooders, self._stopwatch)
+        self._friends = Friends(services, self._chat)
+        self._flood = Flood(services, self._chat)
 
     async def open_chats(self) -> None:
-        """Add the bot to your group, and start rounds in the other two."""
+        """Add the bot to your group, and start a round in both groups."""
         await self._chat.set_status(self._telegram.bot, "member")
         await self._chat.wait_for("Welcome", timeout_ms=_START_TIMEOUT_MS)
-        for other in (self._book_club, self._flooders):
-            await other.open_round()
-            await other.chat.wait_for("Round 1")
+        await self._chat.send(self._you, "/newgame easy 60")
+        await self._chat.wait_for("Round 1")
+        await self._flood.open_round()
 
     async def build_miniapp(self) -> MiniApp:
         """Return the real Mini App, which lets you into your group's room without a login."""
@@ -83,8 +129,9 @@ class Demo:
         account = Account(self._you.id, self._you.first_name)
         location = ChatLocation(self._chat.id, title=self._chat.title)
         room = await directory.register_room(services, location)
-        access = LocalAccess(services, room.id, account)
-        return MiniApp(services, GuessIntake(services), access, key=secrets.token_bytes(32))
+        access = _GroupAccess(services, room.id, account, location)
+        intake = _TimedIntake(services, self._flood)
+        return MiniApp(services, intake, access, key=secrets.token_bytes(32))
 
     def build_app(self, miniapp: MiniApp) -> Starlette:
         return Starlette(
@@ -92,78 +139,37 @@ class Demo:
                 Route("/state", self._show_state),
                 Route("/act", self._act, methods=["POST"]),
                 Route("/console", self._open_console),
-                Mount("/app", partial(self._serve_miniapp, miniapp)),
+                Mount("/app", miniapp.app),
                 Mount("/", StaticFiles(directory=STATIC, html=True)),
             ],
-            # Other sites must not reach the page by DNS rebinding.
-            middleware=[Middleware(TrustedHostMiddleware, ["127.0.0.1", "localhost"])],
+            middleware=[
+                # Other sites must not reach the page by DNS rebinding.
+                Middleware(TrustedHostMiddleware, ["127.0.0.1", "localhost"]),
+                Middleware(_add_policy),
+            ],
         )
 
     async def run(self) -> None:
         """Let everybody else play until cancelled."""
-        # The demo is cancelled instead of stopped: a step may wait for a toast, or for a flood.
-        stop = asyncio.Event()
-        await asyncio.gather(
-            repeat(self._sample_quiet_room, _SAMPLE_S, stop),
-            repeat(self._sample_flooding_room, _SAMPLE_S, stop),
-            repeat(self._flood.run_once, 0, stop),
-            repeat(self._stopwatch.look_for_scores, CHECK_S, stop),
-        )
+        # The demo is cancelled instead of stopped, because a turn may wait for a toast.
+        async with asyncio.TaskGroup() as group:
+            group.create_task(repeat(self._let_friends_play, _TURN_CHECK_S, asyncio.Event()))
+            group.create_task(self._flood.run_forever())
 
-    async def _is_playing(self) -> bool:
-        room, round_ = await read_game(self._services, self._chat)
-        return room is not None and round_ is not None and not room.is_paused
-
-    async def _sample_quiet_room(self) -> None:
-        """Time a guess in your room, or in the Book Club while yours has no running round."""
-        if await self._is_playing():
-            is_flooding = self._flood.seconds_left > 0
-            are_you_tapping = time.monotonic() < self._pressed_at + _TAPPING_S
-            may_type = not is_flooding and not are_you_tapping
-            await self._friends.take_turn(is_hurried=is_flooding, may_type=may_type)
-        else:
-            await self._book_club.type_guesses(1, self._stopwatch, "quiet")
-
-    async def _sample_flooding_room(self) -> None:
-        if not self._flood.seconds_left:
-            await self._flooders.type_guesses(1, self._stopwatch, "flood")
-
-    async def _serve_miniapp(
-        self, miniapp: MiniApp, scope: Scope, receive: Receive, send: Send
-    ) -> None:
-        """Allow our page to frame the Mini App, and time your guesses there."""
-        received_at = time.monotonic()
-
-        async def send_framed(message: Message) -> None:
-            if message["type"] == "http.response.start":
-                headers = MutableHeaders(scope=message)
-                if policy := headers.get("content-security-policy"):
-                    allowed = policy.replace("frame-ancestors", "frame-ancestors 'self'")
-                    headers["content-security-policy"] = allowed
-                if scope["path"].endswith("/page/guess") and message["status"] == 200:
-                    self._stopwatch.record("you", received_at)
-            await send(message)
-
-        await miniapp.app(scope, receive, send_framed)
+    async def _let_friends_play(self) -> None:
+        if self._flood.is_running:  # their guesses would make the two runs differ
+            return
+        are_you_tapping = time.monotonic() < self._pressed_at + _TAPPING_S
+        await self._friends.take_turn(may_type=not are_you_tapping)
 
     async def _show_state(self, _request: Request) -> Response:
+        self._friends.notice_visitor()
+        _, round_ = await read_game(self._services, self._chat)
         shown = list_visible(self._chat)[-_SHOWN_MESSAGES:]
-        flood = self._flood
-        queue = await flood.read_queue()
         state = {
             "messages": [(message.id, draw(message, self._you)) for message in shown],
-            "is_playing": await self._is_playing(),
-            "now": time.monotonic(),
-            "waits": [wait._asdict() for wait in self._stopwatch.waits],
-            "flood": {
-                "left_s": flood.seconds_left,
-                "low_from": flood.low_from,
-                "low_until": flood.low_until,
-                "waiting": queue.waiting,
-                "oldest_s": queue.oldest_ms / 1_000,
-                "ceiling": queue.ceiling,
-                "is_paused": queue.is_paused,
-            },
+            "emoji": round_.theme.emoji_of(round_.keyboard) if round_ else [],
+            "runs": self._flood.describe_runs(),
         }
         return JSONResponse(state)
 
@@ -178,12 +184,11 @@ class Demo:
         match action.verb:
             case "send":
                 message = await self._chat.send(self._you, action.text)
-                if not action.text.isascii():  # it may be a guess
-                    self._stopwatch.time_message("you", message)
+                self._flood.time_your_guess(message_request_id(self._chat.id, message.id))
             case "press":
                 return JSONResponse(await self._press(action))
             case "flood":
-                self._flood.start()
+                self._flood.start(action.queue, action.duration_s)
         return JSONResponse({})
 
     async def _press(self, action: _Action) -> dict[str, str]:
@@ -196,7 +201,7 @@ class Demo:
         self._pressed_at = time.monotonic()
         press = await self._chat.press(self._you, message, data=action.text)
         if isinstance(callback_data.decode(action.text), callback_data.SubmitGuess):
-            self._stopwatch.time_press("you", press)
+            self._flood.time_your_guess(Press(self._you.id, press.id).request_id)
         answer = await read_toast(press)
         if press.url:
             return {"tab": "daily"}

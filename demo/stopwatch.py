@@ -1,70 +1,65 @@
 """Measures how long guesses wait: from being sent to Telegram until their scores are stored."""
 
 import time
-from collections import deque
-from typing import Final, Literal, NamedTuple
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Literal
 
-from engine.game.request_id import Press, RequestId, message_request_id
+from engine.game.request_id import RequestId
 from engine.service.core.context import Services
+from engine.service.play.intake import dedup_key_of
 from engine.store import guesses
-from testbed import fake_telegram
 
-CHECK_S: Final = 0.01
-"""How often the stopwatch looks for scores. A measured wait is too long by up to this much."""
-_HISTORY_S: Final = 45
-"""A little more than the plot shows."""
-_GIVE_UP_S: Final = 60
-"""Talk and refused guesses never get a score."""
-
-Sender = Literal["you", "quiet", "flood"]
-"""The visitor, a simulated player of a quiet room, or a player of the flooding room."""
+Sender = Literal["you", "flood"]
 
 
-class Wait(NamedTuple):
-    """``scored_at`` is a time of the monotonic clock."""
+@dataclass(slots=True)
+class Wait:
+    """Times are in seconds since the stopwatch started. Talk and refused guesses never queue."""
 
     sender: Sender
-    scored_at: float
-    duration_s: float
-
-
-class _Timer(NamedTuple):
-    sender: Sender
-    sent_at: float
+    sent_s: float
+    scored_s: float | None = None
+    has_queued: bool = False
 
 
 class Stopwatch:
-    """``waits`` has the recent measurements, oldest first."""
+    """Times the guesses of one flood. ``groups`` are the queue's groups in which they may wait."""
 
-    def __init__(self, services: Services) -> None:
-        self.waits: deque[Wait] = deque()
-        self._database = services.database
-        self._timers: dict[RequestId, _Timer] = {}
+    def __init__(self, services: Services, groups: Sequence[str]) -> None:
+        self._services = services
+        self._groups = groups
+        self._started_at = time.monotonic()
+        self._waits: dict[RequestId, Wait] = {}
 
-    def time_message(self, sender: Sender, message: fake_telegram.Message) -> None:
-        request_id = message_request_id(message.chat.id, message.id)
-        self._timers[request_id] = _Timer(sender, time.monotonic())
+    @property
+    def elapsed_s(self) -> float:
+        return time.monotonic() - self._started_at
 
-    def time_press(self, sender: Sender, press: fake_telegram.Press) -> None:
-        request_id = Press(press.user.id, press.id).request_id
-        self._timers[request_id] = _Timer(sender, time.monotonic())
+    def time_guess(self, sender: Sender, request_id: RequestId) -> None:
+        """A request that is sent again keeps its first time."""
+        self._waits.setdefault(request_id, Wait(sender, self.elapsed_s))
 
-    def record(self, sender: Sender, sent_at: float) -> None:
-        """Record the wait of a guess that has just been scored."""
-        now = time.monotonic()
-        self.waits.append(Wait(sender, now, now - sent_at))
-        while self.waits[0].scored_at < now - _HISTORY_S:
-            self.waits.popleft()
+    def list_waits(self) -> list[Wait]:
+        """Return the scored and the waiting guesses, in the order in which they were sent."""
+        return [wait for wait in self._waits.values() if wait.has_queued]
 
     async def look_for_scores(self) -> None:
-        if not self._timers:
-            return
-        keys = guesses.GuessKeys(jobs=set(), request_ids=set(self._timers), attempts=set())
-        async with self._database.reading() as sql:
+        unscored = {id_: wait for id_, wait in self._waits.items() if wait.scored_s is None}
+        keys = guesses.GuessKeys(jobs=set(), request_ids=set(unscored), attempts=set())
+        async with self._services.database.reading() as sql:
             scored = await guesses.find_known(sql, keys)
-        for request_id, timer in list(self._timers.items()):
+        now_s = self.elapsed_s
+        for request_id, wait in unscored.items():
             if request_id in scored.request_ids:
-                self.record(timer.sender, timer.sent_at)
-                del self._timers[request_id]
-            elif timer.sent_at < time.monotonic() - _GIVE_UP_S:
-                del self._timers[request_id]
+                wait.scored_s = now_s
+                wait.has_queued = True
+            elif not wait.has_queued:
+                wait.has_queued = await self._has_queued(request_id)
+
+    async def _has_queued(self, request_id: RequestId) -> bool:
+        for group in self._groups:
+            inspector = self._services.guesses.of(group).inspector
+            if await inspector.has_dedup_key(group, dedup_key_of(request_id)):
+                return True
+        return False

@@ -1,9 +1,7 @@
-import { drawPlot } from "./plot.js";
+import { drawPlot, findEnd } from "./plot.js";
 
 const POLL_MS = 250;
 const TOAST_MS = 3_000;
-const MIN_BACKLOG = 30; // fewer guesses are just on their way
-const CURRENT_S = 12; // the friends guess more often than this
 const MINI_APP_URLS = { app: "app/", daily: "app/?tgWebAppStartParam=today" };
 const $ = (selector) => document.querySelector(selector);
 const input = $("form input");
@@ -89,11 +87,8 @@ function drawMessages(messages) {
   if (wasAtEnd) scrollToEnd();
 }
 
-// Offers the emoji of the newest board, because few computers have an emoji keyboard.
-function drawEmojiKeyboard() {
-  const board = [...list.querySelectorAll(".buttons:has(.success)")].at(-1);
-  const labels = [...(board?.querySelectorAll("button") ?? [])].map((button) => button.textContent);
-  const emoji = labels.slice(0, labels.indexOf("⌫")).map((label) => label.replace(/[✓✕]/, ""));
+// Offers the round's emoji, because few computers have an emoji keyboard.
+function drawEmojiKeyboard(emoji) {
   if ($("#emoji").textContent !== emoji.join("")) {
     $("#emoji").innerHTML = emoji.map((each) => `<button>${each}</button>`).join("");
   }
@@ -119,53 +114,40 @@ async function pressButton(button) {
   else if (answer.toast) showToast(answer.toast);
 }
 
-// --- The flood
+// --- The floods
 
-function formatWait(wait) {
-  if (wait === undefined) return "–";
-  const decimals = wait.duration_s < 1 ? 2 : 1;
-  return `${wait.duration_s.toFixed(decimals)} s`;
+function formatLongestWait(run, sender) {
+  const waits = run.waits.filter((wait) => wait.sender === sender);
+  if (!waits.length) return "–";
+  const longestS = Math.max(...waits.map((wait) => findEnd(run, wait) - wait.sent_s));
+  return `${longestS.toFixed(1)} s`;
 }
 
-function drawFigure(section, waits, note) {
-  section.querySelector("p").textContent = note;
-  section.querySelector("strong").textContent = formatWait(waits.at(-1));
+function labelButton(run) {
+  if (run.phase === "flooding") return `Flooding: ${Math.max(1, Math.ceil(run.duration_s - run.elapsed_s))} s`;
+  return run.phase === "clearing" ? "Catching up" : "Flood again";
 }
 
-function describeQuietRoom({ is_playing: isPlaying, flood }) {
-  if (!isPlaying) return "No round is running, so we time another quiet room.";
-  if (flood.waiting >= MIN_BACKLOG) return "Rooms take turns, so you skip the backlog.";
-  return "Make a guess to see it in the plot.";
+function describeCount({ phase, sent, scored }) {
+  if (phase === "done" && !sent) return "The flooders are paused. Resume them in the console.";
+  return `${scored.toLocaleString("en")} of ${sent.toLocaleString("en")} scored`;
 }
 
-function describeFloodingRoom({ waiting, ceiling, left_s: leftS, is_paused: isPaused }) {
-  if (isPaused) return "It is paused. Resume it in the console.";
-  if (waiting >= MIN_BACKLOG) return `${waiting.toLocaleString("en")} guesses are waiting. Its ceiling is ${ceiling}.`;
-  return leftS ? `It has no backlog. Its ceiling is ${ceiling}.` : "It is quiet now.";
+function drawRun(section, run) {
+  section.querySelector("button").textContent = labelButton(run);
+  section.querySelector(".you dd").textContent = formatLongestWait(run, "you");
+  section.querySelector(".flood dd").textContent = formatLongestWait(run, "flood");
+  section.querySelector(".count").textContent = describeCount(run);
 }
 
-function labelFloodButton({ left_s: leftS, low_from: lowFrom }) {
-  if (leftS) return `Flooding: ${Math.ceil(leftS)} s`;
-  return lowFrom ? "Flood it again" : "Flood another room";
-}
-
-// Few of a backlog's guesses are timed, so its oldest guess gives the current figure.
-function listWaits({ waits, flood, now }) {
-  if (flood.waiting < MIN_BACKLOG) return waits;
-  return [...waits, { sender: "flood", scored_at: now, duration_s: flood.oldest_s }];
-}
-
-function drawFlood(state) {
-  const { flood } = state;
-  const waits = listWaits(state);
-  const current = waits.filter((wait) => wait.scored_at > state.now - CURRENT_S);
-  const quietWaits = current.filter((wait) => wait.sender !== "flood");
-  const floodWaits = current.filter((wait) => wait.sender === "flood");
-  drawFigure($("#quiet-room"), quietWaits, describeQuietRoom(state));
-  drawFigure($("#flooding-room"), flood.is_paused ? [] : floodWaits, describeFloodingRoom(flood));
-  drawPlot($("svg"), { ...state, waits });
-  $("#flood").textContent = labelFloodButton(flood);
-  $("#flood").ariaDisabled = flood.left_s > 0;
+function drawRuns(runs) {
+  const isRunning = Object.values(runs).some((run) => run.phase !== "done");
+  for (const section of document.querySelectorAll(".run")) {
+    const run = runs[section.id];
+    if (run) drawRun(section, run);
+    drawPlot(section.querySelector("svg"), run);
+    section.querySelector("button").ariaDisabled = isRunning;
+  }
 }
 
 // --- Start
@@ -175,8 +157,8 @@ async function poll() {
   $("#offline").hidden = state !== null;
   if (state) {
     drawMessages(state.messages);
-    drawEmojiKeyboard();
-    drawFlood(state);
+    drawEmojiKeyboard(state.emoji);
+    drawRuns(state.runs);
   }
   setTimeout(poll, POLL_MS);
 }
@@ -194,7 +176,7 @@ onButton("#emoji", typeEmoji);
 onButton("#messages", pressButton);
 onButton("dialog", () => $("dialog").close());
 onButton("#down", scrollToEnd);
-onButton("#flood", () => act({ verb: "flood" }));
+onButton("#runs", (button) => act({ verb: "flood", queue: button.value }));
 onButton("#open-drawer", () => {
   $("#drawer").hidden = !$("#drawer").hidden;
   scrollToEnd();

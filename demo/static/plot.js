@@ -1,48 +1,40 @@
-// Draws both rooms' waits on one linear axis, and marks the visitor's own guesses.
-const WINDOW_S = 40;
-const MARGIN = { left: 40, right: 10, top: 20, bottom: 22 };
-const STEPS_S = [0.5, 1, 2, 5, 10, 20];
+// Draws each timed guess of a flood as a bar, from sending until scoring. Both runs have the same scale.
+const SPAN_S = 25;
+const TICKS_S = [0, 10, 20];
+const MIN_ROWS = 22;
+const MARGIN = { left: 16, top: 8, bottom: 20 };
 
-/** Return round values from 0 to at least `highest`, and at least to one second. */
-function chooseTicks(highest) {
-  const step = STEPS_S.find((each) => 4 * each >= highest) ?? STEPS_S.at(-1);
-  const count = Math.max(2, Math.ceil(highest / step));
-  return Array.from({ length: count + 1 }, (_, index) => index * step);
+/** Return when a guess was scored, or the present time if it still waits. */
+export function findEnd(run, wait) {
+  return wait.scored_s ?? run.elapsed_s;
 }
 
-export function drawPlot(svg, { now, waits: allWaits, flood }) {
-  const since = now - WINDOW_S;
-  const waits = allWaits.filter((wait) => wait.scored_at > since);
-  const ticks = chooseTicks(Math.max(0, ...waits.map((wait) => wait.duration_s)));
+/** `run` is undefined until the first flood. */
+export function drawPlot(svg, run) {
   const { width, height } = svg.getBoundingClientRect();
-  const right = width - MARGIN.right;
+  const waits = run?.waits ?? [];
   const bottom = height - MARGIN.bottom;
-  const x = (at) => MARGIN.left + ((at - since) / WINDOW_S) * (right - MARGIN.left);
-  const y = (durationS) => bottom - (durationS / ticks.at(-1)) * (bottom - MARGIN.top);
+  const rowHeight = (bottom - MARGIN.top) / Math.max(MIN_ROWS, waits.length);
+  const x = (seconds) => MARGIN.left + (Math.min(seconds, SPAN_S) / SPAN_S) * (width - MARGIN.left);
   const shapes = [];
 
-  const lowFrom = Math.max(since, flood.low_from);
-  const lowUntil = Math.min(now, flood.low_until);
-  if (lowFrom < lowUntil) {
-    const size = `width="${x(lowUntil) - x(lowFrom)}" height="${bottom - MARGIN.top}"`;
-    const labelEnd = Math.max(x(lowUntil), 180); // keeps the label inside the plot
-    shapes.push(`<rect x="${x(lowFrom)}" y="${MARGIN.top}" ${size}/>`);
-    shapes.push(`<text x="${labelEnd}" y="13" text-anchor="end">ceiling lowered to 1</text>`);
+  const fastX = x(TICKS_S.at(-1));
+  const upright = `translate(${width - 14} ${MARGIN.top + 6}) rotate(90)`;
+  shapes.push(`<rect class="fast" x="${fastX}" y="${MARGIN.top}" width="${width - fastX}" height="${bottom - MARGIN.top}"/>`);
+  shapes.push(`<text transform="${upright}">full speed</text>`);
+  for (const tick of TICKS_S) {
+    shapes.push(`<line x1="${x(tick)}" x2="${x(tick)}" y1="${MARGIN.top}" y2="${bottom}"/>`);
+    shapes.push(`<text x="${x(tick)}" y="${height - 5}" text-anchor="middle">${tick} s</text>`);
   }
-  for (const tick of ticks) {
-    shapes.push(`<line x1="${MARGIN.left}" x2="${right}" y1="${y(tick)}" y2="${y(tick)}"/>`);
-    shapes.push(`<text x="${MARGIN.left - 8}" y="${y(tick) + 4}" text-anchor="end">${tick} s</text>`);
-  }
-  shapes.push(`<text x="${MARGIN.left}" y="${height - 3}">${WINDOW_S} s ago</text>`);
-  shapes.push(`<text x="${right}" y="${height - 3}" text-anchor="end">now</text>`);
-
-  for (const sender of ["flood", "quiet"]) {
-    const series = waits.filter((wait) => wait.sender === sender);
-    const points = series.map((wait) => `${x(wait.scored_at)},${y(wait.duration_s)}`);
-    shapes.push(`<polyline class="${sender}" points="${points.join(" ")}"/>`);
-  }
-  for (const wait of waits.filter((each) => each.sender === "you")) {
-    shapes.push(`<circle class="you" cx="${x(wait.scored_at)}" cy="${y(wait.duration_s)}" r="7"/>`);
+  for (const [row, wait] of waits.entries()) {
+    const endS = findEnd(run, wait);
+    const left = x(wait.sent_s);
+    const length = Math.max(4, x(endS) - left);
+    const top = MARGIN.top + row * rowHeight;
+    shapes.push(`<rect class="${wait.sender}" x="${left}" y="${top}" width="${length}" height="${0.75 * rowHeight}" rx="2"/>`);
+    if (wait.sender === "you") {
+      shapes.push(`<text class="you" x="${left - 4}" y="${top + 0.375 * rowHeight + 4}" text-anchor="end">you</text>`);
+    }
   }
   svg.innerHTML = shapes.join("");
 }

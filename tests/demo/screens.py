@@ -1,47 +1,42 @@
-"""Takes the pictures of the demo during a real flood: ``make screens``."""
+"""Takes the pictures of the demo, with real floods: ``make screens``."""
 
 import asyncio
 import tempfile
 from pathlib import Path
 
-from playwright.async_api import Page, expect
+from playwright.async_api import expect
 
 from testbed.browser import open_browser
-from tests.demo.running import LAPTOP, guess_in_miniapp, press, run_demo
+from tests.demo.running import LAPTOP, press, run_demo
 from tests.support.browser import SCREENS
 
 
-async def wait_for_countdown(page: Page, seconds: int) -> None:
-    await page.wait_for_function(f"flood.textContent === 'Flooding: {seconds} s'")
-
-
 async def photograph(home: Path) -> None:
-    """Save the group in light colours, and the Mini App in dark ones."""
+    """Save a phone's first screen, and both results beside the group and beside the Mini App."""
     async with run_demo(home) as url, open_browser() as browser:
-        page = await browser.new_page(viewport=LAPTOP)
+        page = await browser.new_page(viewport={"width": 390, "height": 780})
         await page.goto(url)
-        await asyncio.sleep(25)  # the plot fills
-        await press(page, "Play")
         keys = page.locator("#emoji button")
         await expect(keys).to_have_count(8)
         emoji = await keys.all_text_contents()
-        await page.get_by_role("button", name="Flood another room").click()
+        await page.screenshot(path=SCREENS / "demo-phone.png")
 
-        await wait_for_countdown(page, 25)
-        await page.get_by_role("button", name="Mini App").click()
-        await guess_in_miniapp(page, emoji[:4])
-        await page.get_by_role("button", name="Group").click()
-        await wait_for_countdown(page, 18)
-        for label in (*emoji[2:6], "Guess"):
-            await press(page, label)
-        await wait_for_countdown(page, 12)
-        await expect(page.locator(".toasts p")).to_have_count(0)
+        await page.set_viewport_size(LAPTOP)
+        await page.reload()
+        for queue, guess in (("fifo", emoji[:4]), ("lanes", emoji[2:6])):
+            button = page.locator(f"#{queue} button")
+            await button.click()
+            await expect(button).to_have_text("Flooding: 12 s")
+            for label in (*guess, "Guess"):
+                await press(page, label)
+            await expect(button).to_contain_text("again")
+        await expect(page.get_by_role("log")).to_contain_text("Mira")
         await page.screenshot(path=SCREENS / "demo.png")
 
         await page.emulate_media(color_scheme="dark")
         await page.get_by_role("button", name="Mini App").click()
-        await wait_for_countdown(page, 9)
-        await page.screenshot(path=SCREENS / "demo-dark.png")
+        await expect(page.frame_locator("iframe").locator("#keyboard button")).to_have_count(8)
+        await page.screenshot(path=SCREENS / "demo-dark.png", animations="disabled")
 
 
 if __name__ == "__main__":

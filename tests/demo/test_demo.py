@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import sqlite3
 from collections.abc import AsyncIterator
 from contextlib import closing
@@ -10,19 +9,22 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from playwright.async_api import Page, expect
+from playwright.async_api import Page, Route, expect
 
+from engine.game.rules import DAILY
 from engine.game.themes import THEMES
 from testbed.browser import open_browser
-from testbed.waiting import wait_until
+from testbed.fake_telegram import FakeTelegram
+from testbed.http_client import open_http
 from tests.bot.web.miniapp.axe import check_with_axe
-from tests.demo.running import LAPTOP, guess_in_miniapp, press, run_demo, send
+from tests.demo.running import LAPTOP, PHONE, guess_in_miniapp, press, run_demo, send, start_demo
 
 _KEEP_TOASTS: Final = """() => {
     const schedule = setTimeout;
     window.setTimeout = (callback, ms) => ms < 3000 && schedule(callback, ms);
 }"""
 """On a busy machine, a toast could vanish before the next one appears."""
+_FLOOD_S: Final = 6
 _READ_OVERFLOW: Final = """() => {
     const { scrollWidth, scrollHeight } = document.documentElement;
     return [scrollWidth - innerWidth, scrollHeight - innerHeight];
@@ -34,16 +36,30 @@ async def page(tmp_path: Path) -> AsyncIterator[Page]:
     async with run_demo(tmp_path) as url, open_browser() as browser:
         page = await browser.new_page(viewport=LAPTOP)
         await page.goto(url)
-        await expect(page.get_by_role("log")).to_contain_text("Welcome")
+        await expect(page.get_by_role("log")).to_contain_text("Round 1")
         yield page
 
 
-def read_secret(home: Path) -> tuple[str, ...]:
-    """Return the code of the visitor's first round."""
+def read_secret(home: Path, size: str) -> tuple[str, ...]:
+    """Return the code of the first round of a size."""
     (file,) = home.glob("*/.data/telegram/codemojex.sqlite")
     with closing(sqlite3.connect(file)) as database:
-        (codes,) = database.execute("SELECT secret FROM rounds WHERE size = 'easy'").fetchone()
-    return next(iter(THEMES.values())).emoji_of(codes.split())
+        rounds = database.execute("SELECT theme, secret FROM rounds WHERE size = ?", [size])
+        theme, codes = rounds.fetchone()
+    return THEMES[theme].emoji_of(codes.split())
+
+
+async def check_daily_counts_for_group(page: Page, home: Path) -> None:
+    miniapp = page.frame_locator("iframe")
+    await page.get_by_role("button", name="Daily").click()
+    await expect(miniapp.locator("#keyboard button")).to_have_count(10)
+    await guess_in_miniapp(page, read_secret(home, DAILY.name))
+    await expect(miniapp.locator(".record")).to_be_visible()
+    await page.get_by_role("button", name="Group").click()
+    await send(page, "/today")
+    await expect(page.get_by_role("log").locator("section").last).to_contain_text(
+        "1 guess: \u2068Alex"
+    )
 
 
 async def test_visitor_plays_a_round_in_the_chat_and_the_mini_app_and_then_the_daily(
@@ -51,12 +67,13 @@ async def test_visitor_plays_a_round_in_the_chat_and_the_mini_app_and_then_the_d
 ) -> None:
     chat = page.get_by_role("log")
     miniapp = page.frame_locator("iframe")
+    for screen in (PHONE, LAPTOP):
+        await page.set_viewport_size(screen)
+        await page.reload()
+        await expect(chat.locator("section").last).to_be_in_viewport(ratio=1)
     await page.get_by_role("button", name="Mini App").click()
     await expect(miniapp.locator("h1")).to_have_text("Friday Friends")
     await page.get_by_role("button", name="Group").click()
-    await expect(chat).not_to_contain_text("Round 1")
-    await press(page, "Play")
-    await expect(chat).to_contain_text("Round 1")
     await check_with_axe(page)
     await page.emulate_media(color_scheme="dark")
     await expect(page.locator("body")).to_have_css("background-color", "rgb(21, 23, 27)")
@@ -80,15 +97,14 @@ async def test_visitor_plays_a_round_in_the_chat_and_the_mini_app_and_then_the_d
     await expect(chat.locator("section").last).to_be_in_viewport()
     await expect(down).to_be_hidden()
 
-    secret = read_secret(tmp_path)
+    secret = read_secret(tmp_path, "easy")
     await send(page, "Watch this")
     await send(page, secret[0] * len(secret))
     await expect(chat.locator("section:has(.huge) ~ .buttons")).to_contain_text("Alex")
-    await expect(page.locator("circle.you")).to_have_count(1)
     await page.get_by_role("button", name="Mini App").click()
     await expect(miniapp.locator(".row", has_text="You")).to_have_count(1)
     await guess_in_miniapp(page, [secret[1]] * len(secret))  # no friend has tried a probe
-    await expect(page.locator("circle.you")).to_have_count(2)
+    await expect(miniapp.locator(".row", has_text="You")).to_have_count(2)
 
     await page.get_by_role("button", name="Group").click()
     await page.evaluate(_KEEP_TOASTS)
@@ -98,8 +114,9 @@ async def test_visitor_plays_a_round_in_the_chat_and_the_mini_app_and_then_the_d
         await expect(toasts.last).to_contain_text(emoji)
     await press(page, "Guess")
     await expect(chat).to_contain_text("Alex\u2069 cracked it")
+
+    await check_daily_counts_for_group(page, tmp_path)
     await press(page, "Today's code")
-    await expect(miniapp.locator("#keyboard button")).to_have_count(10)
     await expect(page.get_by_role("button", name="Daily", pressed=True)).to_be_visible()
 
     await page.set_viewport_size({"width": 320, "height": 568})
@@ -107,32 +124,68 @@ async def test_visitor_plays_a_round_in_the_chat_and_the_mini_app_and_then_the_d
     assert sideways == 0
 
 
-async def test_one_button_makes_the_flooding_room_wait_until_its_ceiling_is_back(
+async def does_your_guess_overtake(page: Page, queue: str) -> bool:
+    """Flood a queue. Return whether your guess is scored before an earlier one of the flood."""
+    button = page.locator(f"#{queue} button")
+    await button.click()
+    await expect(button).to_contain_text("again")
+    await expect(page.locator(f"#{queue} .count")).to_have_text("300 of 300 scored")
+    state = await (await page.request.get(f"{page.url}state")).json()
+    waits = state["runs"][queue]["waits"]
+    (yours,) = [wait for wait in waits if wait["sender"] == "you"]
+    earlier = waits[1]  # the slowed bot doesn't reach it before the flood ends
+    return bool(yours["scored_s"] < earlier["scored_s"])
+
+
+async def test_your_guess_waits_behind_the_flood_with_fifo_and_overtakes_it_with_the_lanes(
     page: Page,
 ) -> None:
-    async def read_wait_s(room: str) -> float:
-        figure = page.locator(f"#{room}-room strong")
-        await expect(figure).to_have_text(re.compile(r"^[\d.]+ s$"))
-        text = await figure.inner_text()
-        return float(text.removesuffix(" s"))
+    async def shorten_flood(route: Route) -> None:
+        action = route.request.post_data_json or {}
+        await route.continue_(post_data=action | {"duration_s": _FLOOD_S})
 
-    async def is_only_the_flood_slow() -> bool:
-        flooding_s = await read_wait_s("flooding")
-        quiet_s = await read_wait_s("quiet")
-        return flooding_s > max(3, 3 * quiet_s)
-
-    flooding = page.locator("#flooding-room")
-    await expect(flooding).to_contain_text("quiet now")
-    await page.get_by_role("button", name="Flood another room").click()
-    await expect(flooding).to_contain_text("guesses are waiting. Its ceiling is 1.")
-    await expect(page.locator("#quiet-room")).to_contain_text("another quiet room")
-    await press(page, "Play")
-    await expect(page.locator("#quiet-room")).not_to_contain_text("another quiet room")
-    await wait_until(is_only_the_flood_slow, "only the flooding room waits", poll_ms=250)
-    await expect(flooding).to_contain_text(re.compile("ceiling is 96|quiet now"))
+    await page.route("**/act", shorten_flood)
+    assert not await does_your_guess_overtake(page, "fifo")
+    assert await does_your_guess_overtake(page, "lanes")
+    await expect(page.locator("dd", has_text=" s")).to_have_count(4)
+    await page.locator("#fifo button").click()  # Ctrl-C must also end a running flood
 
     await page.goto(f"{page.url}console")
     await page.get_by_role("link", name="Flooders").click()
     plot = page.locator(".tile", has_text="Waiting guesses").locator("polyline")
     points = await plot.get_attribute("points")
     assert len(str(points).split()) > 4  # sampled before the page was open
+
+
+async def check_other_sites_are_shut_out(url: str, telegram_url: str) -> None:
+    async with open_http(trust_env=False) as client:
+        with_public_token = await client.post(f"{telegram_url}/bot{FakeTelegram().token}/getMe")
+        assert with_public_token.status_code == 401
+        as_form = await client.post(f"{url}act", content='{"verb": "flood"}')
+        assert as_form.status_code == 415
+        rebound = await client.get(f"{url}console", headers={"host": "evil.example"})
+        assert rebound.status_code == 400
+        for path in ("", "app/"):
+            policy = (await client.get(url + path)).headers["content-security-policy"]
+            assert policy.endswith("; frame-ancestors 'self'")
+
+
+async def test_demo_shuts_out_other_sites_and_exits_with_a_message_if_its_bot_dies(
+    tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    async with start_demo(tmp_path) as demo:
+        url = await demo.read_url()
+        bot = await demo.wait_for_bot()
+        await check_other_sites_are_shut_out(url, bot.environ()["CODEMOJEX_TELEGRAM_API"])
+        bot.kill()
+        assert await demo.process.wait() == 1
+    assert "demo: the bot has stopped" in capfd.readouterr().err
+
+
+async def test_ctrl_c_cleans_up_while_the_bot_is_starting(
+    tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    async with start_demo(tmp_path) as demo:
+        await demo.wait_for_bot()
+    assert demo.process.returncode == 0
+    assert "Traceback" not in capfd.readouterr().err

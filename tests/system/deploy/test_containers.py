@@ -75,7 +75,7 @@ def test_demo_needs_no_settings_and_runs_the_same_servers_on_loopback() -> None:
     text = (ROOT / "demo/compose.yml").read_text()
     demo = yaml.safe_load(text)["services"]
     assert "$" not in text
-    assert demo["bot"]["environment"]["TELEGRAM_TOKEN"] == FakeTelegram().token
+    assert "TELEGRAM_TOKEN" not in demo["bot"]["environment"], "other sites would know it"
     for server in ("valkey", "postgres"):
         assert demo[server]["image"] == SERVICES[server]["image"]
     for service in demo.values():

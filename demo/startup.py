@@ -1,0 +1,183 @@
+"""Starts Valkey, the simulated Telegram, ``codemojex up`` and the demo's page, and stops them.
+
+With ``--compose``, it joins the bot, the workers and the servers of ``demo/compose.yml`` instead.
+"""
+
+import asyncio
+import os
+import re
+import secrets
+import shutil
+import sys
+from collections.abc import AsyncIterator, Coroutine
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+import uvloop
+from pydantic import SecretStr
+
+from bot.errors import ProgramError
+from bot.runtime import startup
+from bot.runtime.logs import configure_logs
+from bot.runtime.valkey import EmbeddedValkey, end_with_this_process
+from bot.settings import Settings, load_env_file, load_settings
+from bot.terminal.browser import open_browser
+from bot.web.server import listen, serve
+from demo.guess_queue import GuessQueue
+from demo.page import Demo
+from demo.signals import handle_first_signal, ignore_signals
+from testbed.fake_telegram import FakeTelegram
+from testbed.fifo import replace_queues
+
+_PORT: Final = 8000
+_ROOT: Final = Path(__file__).parents[1]
+_INHERITED: Final = re.compile(r"PATH|HOME|LANG|TMPDIR|LC_.*")
+"""Only these variables reach the bot, so that it never sees a real token or server."""
+
+
+@asynccontextmanager
+async def run_up(home: Path, settings: dict[str, str]) -> AsyncIterator[asyncio.subprocess.Process]:
+    """Run ``codemojex up`` in ``home``, where it finds no ``.env``.
+
+    Raises:
+        ProgramError: the bot ended before it was ready.
+    """
+    environment = {name: value for name, value in os.environ.items() if _INHERITED.fullmatch(name)}
+    environment |= settings | {
+        "CODEMOJEX_CALLS_PER_SECOND": "0",
+        "CODEMOJEX_LOG_LEVEL": "warning",
+        "CODEMOJEX_LOG_FORMAT": "console",
+        "PYTHONPATH": str(_ROOT),
+        "no_proxy": "127.0.0.1",
+    }
+    process = await asyncio.create_subprocess_exec(
+        *end_with_this_process(sys.executable, "-m", "demo.guess_queue", "up"),
+        cwd=home,
+        env=environment,
+        stdin=asyncio.subprocess.PIPE,
+        stdout=asyncio.subprocess.PIPE,
+        start_new_session=True,  # Ctrl-C must reach only the demo
+    )
+    assert process.stdout is not None  # noqa: S101 - it is a pipe
+    try:
+        async for line in process.stdout:
+            if b"is ready" in line:
+                break
+        else:
+            raise ProgramError("the bot did not start; its error is above")
+        yield process
+    finally:
+        with suppress(ProcessLookupError):
+            process.kill()  # its data is about to be deleted
+        await process.wait()
+
+
+async def watch_bot(process: asyncio.subprocess.Process) -> None:
+    exit_code = await process.wait()
+    raise ProgramError(f"the bot has stopped with exit code {exit_code}; run `make demo` again")
+
+
+async def race(*jobs: Coroutine[object, None, None]) -> None:
+    """Run jobs until one of them ends, cancel the others, and raise its error."""
+    tasks = [asyncio.create_task(job) for job in jobs]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+    done.pop().result()
+
+
+def find_free_address(port: int = 0) -> str:
+    """Return a loopback address with this port, or with another one if it is in use."""
+    try:
+        with listen(f"127.0.0.1:{port}") as listener:
+            return f"127.0.0.1:{listener.getsockname()[1]}"
+    except ProgramError:
+        return find_free_address()
+
+
+async def run_alone(home: Path, valkey: EmbeddedValkey) -> None:
+    async with FakeTelegram(is_unlimited=True) as telegram:
+        # Any site can post to this port. The token also signs the links to the console.
+        telegram.token = f"{telegram.bot.id}:{secrets.token_urlsafe(26)}"
+        console_address = find_free_address(8001)
+        bot_settings = {
+            "TELEGRAM_TOKEN": telegram.token,
+            "REDIS_URL": valkey.url,
+            "CODEMOJEX_TELEGRAM_API": telegram.url,
+            "CODEMOJEX_LISTEN": console_address,
+        }
+        settings = Settings.model_construct(
+            telegram_token=SecretStr(telegram.token),
+            redis_url=SecretStr(valkey.url),
+            data_dir=home / ".data",
+        )
+        async with run_up(home, bot_settings) as bot:
+            await race(
+                serve_page(settings.for_up(), telegram, find_free_address(_PORT), console_address),
+                watch_bot(bot),
+                startup.watch_server(valkey, asyncio.Event()),
+            )
+
+
+async def run_in_compose() -> None:
+    everywhere = "0.0.0.0"  # noqa: S104 - Compose publishes the page only on the host's loopback
+    load_env_file()
+    settings = load_settings()
+    async with FakeTelegram(8081, host=everywhere, is_unlimited=True) as telegram:
+        telegram.token = settings.token
+        await serve_page(settings, telegram, f"{everywhere}:{_PORT}", "127.0.0.1:8001")
+
+
+async def serve_page(
+    settings: Settings, telegram: FakeTelegram, address: str, console_address: str
+) -> None:
+    assert settings.redis_url is not None  # noqa: S101 - both callers set it
+    urls = (settings.redis_url.get_secret_value(), startup.database_url(settings))
+    async with startup.open_services(settings, *urls) as services:
+        console_url = f"http://{console_address}"
+        demo = Demo(services, telegram, console_url, settings.signing_key)
+        await demo.open_chats()
+        miniapp = await demo.build_miniapp()
+        stop = asyncio.Event()
+        async with serve(address, demo.build_app(miniapp)) as port:
+            url = f"http://127.0.0.1:{port}/"
+            print(f"The demo runs at {url} until you press Ctrl-C.", flush=True)  # noqa: T201 - a command's output
+            open_browser(url, console_url)
+            streaming = asyncio.create_task(miniapp.run(stop))
+            try:
+                await demo.run()
+            finally:
+                stop.set()  # an open event stream would delay the server's end
+                await streaming
+
+
+async def run_until_signal(demo: Coroutine[object, None, None]) -> None:
+    loop = asyncio.get_running_loop()
+    running = asyncio.create_task(demo)
+    handle_first_signal(lambda: loop.call_soon_threadsafe(running.cancel))
+    try:
+        with suppress(asyncio.CancelledError), replace_queues({"cm": GuessQueue}):
+            await running
+    finally:
+        ignore_signals()
+
+
+def main() -> None:
+    """Raises ``ProgramError`` if the bot or Valkey can't start, or stops."""
+    configure_logs("warning", "console")
+    if "--compose" in sys.argv:
+        uvloop.run(run_until_signal(run_in_compose()))
+        return
+    program = shutil.which(os.environ.get("CODEMOJEX_VALKEY_SERVER", ""))
+    binary = Path(program) if program else None
+    # This process owns everything that needs cleaning up, so the bot may die at any moment.
+    with (
+        TemporaryDirectory(prefix="codemojex-demo-") as home,
+        EmbeddedValkey(Path(home, "valkey"), binary=binary) as valkey,
+    ):
+        uvloop.run(run_until_signal(run_alone(Path(home), valkey)))
