@@ -139,11 +139,11 @@ class Flood:
         self._forget_messages()
         (emoji,) = round_.theme.emoji_of(round_.keyboard[:1])
         guess = emoji * round_.size.places  # it is scored, but can't win
-        for _ in range(_SENT_PER_S // _TICKS_PER_S):
-            message = await self._chat.send(next(self._players), guess)
-            run.sent += 1
+        players = itertools.islice(self._players, _SENT_PER_S // _TICKS_PER_S)
+        messages = [await self._chat.send(player, guess) for player in players]
+        run.sent += len(messages)
         if is_timed:
-            run.stopwatch.time_guess("flood", message_request_id(self._chat.id, message.id))
+            run.stopwatch.time_guess("flood", message_request_id(self._chat.id, messages[-1].id))
 
     def _forget_messages(self) -> None:
         """Save memory: the bot needs only the messages that it may still edit or delete."""

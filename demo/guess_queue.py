@@ -1,31 +1,33 @@
 """The demo's queue of guesses. ``python -m demo.guess_queue`` is ``codemojex`` with this queue."""
 
 import asyncio
-import time
 from typing import Any, Final
 
 from bot.cli.main import main
+from bot.runtime.queues import GUESS_QUEUE
 from engine.lanes import Job
+from testbed.fake_telegram.chats import unix_ms
 from testbed.fifo import FifoLanes, replace_queues
 
-_SCORED_PER_S: Final = 10
-"""Even a busy machine reaches it. The page, static/index.html, quotes this figure."""
+_PACE_MS: Final = 100
+"""Ten guesses a second, which even a busy machine reaches. static/index.html quotes the rate."""
 
 
 class GuessQueue(FifoLanes):
     """The lanes or one FIFO queue, which can be slowed down for all workers together."""
 
-    async def slow_down(self, duration_s: float) -> None:
+    async def slow_down(self, duration_s: int) -> None:
         """Hand out one guess a claim, at a fixed rate."""
-        now = time.time()
-        await self.server.run(("HSET", self._pace_key, "until", now + duration_s, "turn", now))
+        now_ms = unix_ms()
+        until_ms = now_ms + duration_s * 1_000
+        await self.server.run(("HSET", self._pace_key, "until", until_ms, "turn", now_ms))
 
     async def claim(self, count: int, *arguments: Any, **options: Any) -> list[Job]:
-        (until,) = await self.server.run(("HGET", self._pace_key, "until"))
-        if until is None or float(until) < time.time():
+        (until_ms,) = await self.server.run(("HGET", self._pace_key, "until"))
+        if until_ms is None or int(until_ms) < unix_ms():
             return await super().claim(count, *arguments, **options)
-        (turn,) = await self.server.run(("HINCRBYFLOAT", self._pace_key, "turn", 1 / _SCORED_PER_S))
-        await asyncio.sleep(float(turn) - time.time())
+        (turn_ms,) = await self.server.run(("HINCRBY", self._pace_key, "turn", _PACE_MS))
+        await asyncio.sleep((turn_ms - unix_ms()) / 1_000)
         # A blocking claim would save up turns while the queue is empty.
         return await super().claim(1, *arguments, **options | {"block": False})
 
@@ -35,5 +37,5 @@ class GuessQueue(FifoLanes):
 
 
 if __name__ == "__main__":
-    with replace_queues({"cm": GuessQueue}):
+    with replace_queues({GUESS_QUEUE: GuessQueue}):
         main()

@@ -21,6 +21,7 @@ from pydantic import SecretStr
 from bot.errors import ProgramError
 from bot.runtime import startup
 from bot.runtime.logs import configure_logs
+from bot.runtime.queues import GUESS_QUEUE
 from bot.runtime.valkey import EmbeddedValkey, end_with_this_process
 from bot.settings import Settings, load_env_file, load_settings
 from bot.terminal.browser import open_browser
@@ -161,14 +162,18 @@ async def run_until_signal(demo: Coroutine[object, None, None]) -> None:
     running = asyncio.create_task(demo)
     handle_first_signal(lambda: loop.call_soon_threadsafe(running.cancel))
     try:
-        with suppress(asyncio.CancelledError), replace_queues({"cm": GuessQueue}):
+        with suppress(asyncio.CancelledError), replace_queues({GUESS_QUEUE: GuessQueue}):
             await running
     finally:
         ignore_signals()
 
 
 def main() -> None:
-    """Raises ``ProgramError`` if the bot or Valkey can't start, or stops."""
+    """Run the demo until Ctrl-C.
+
+    Raises:
+        ProgramError: the bot or Valkey did not start, or has stopped.
+    """
     configure_logs("warning", "console")
     if "--compose" in sys.argv:
         uvloop.run(run_until_signal(run_in_compose()))

@@ -63,7 +63,7 @@ def _unwrap(job: Job) -> Job:
 
 @contextmanager
 def replace_queues(kinds: Mapping[str, type[Lanes]]) -> Iterator[None]:
-    """Make this process build queues from other classes, by name. ``cm`` holds the guesses."""
+    """Make this process build queues from other classes, by name."""
 
     def build_queue(redis: Any, name: str, **options: Any) -> Lanes:
         kind = kinds.get(name, Lanes)
