@@ -14,7 +14,6 @@ from dotenv import dotenv_values
 
 from bot.runtime.valkey import VALKEY, EmbeddedValkey
 from bot.settings import PREFIX, Settings
-from testbed.fake_telegram import FakeTelegram
 
 ROOT: Final = Path(__file__).parents[3]
 SERVICES: Final[dict[str, dict[str, Any]]] = yaml.safe_load(
