@@ -54,10 +54,13 @@ async def test_board_is_sent_edited_and_deleted_beside_a_game_that_stays_unchang
         round_ = await read_round(bot, group)
         done = await run("--chat", str(group.id))
         _, sent, edited = group.sent
+        assert (live_boards(group), sent.message.is_deleted) == (boards, True)
+        sent.message.is_deleted = False  # players can press it until it is deleted
         for label in sent.message.labels:
             press = await group.press(group.owner, sent.message, label)
             assert await asyncio.wait_for(press.answer, 10) == Renderer().text("toast_unknown")
-        assert (live_boards(group), await read_round(bot, group)) == (boards, round_)
+        assert await read_round(bot, group) == round_
+        assert not boards[0].is_deleted
     assert (done.code, done.error) == (0, "")
     assert done.out.splitlines() == [
         "ok       Telegram knows the token of @codemojex_bot",
@@ -70,7 +73,6 @@ async def test_board_is_sent_edited_and_deleted_beside_a_game_that_stays_unchang
     assert "Be the first" in sent.text
     assert "%👑" in edited.text
     assert sent.message.is_silent
-    assert sent.message.is_deleted
     telegram.assert_clean()
 
     assert (await run("--chat", "-1")).code == 1
