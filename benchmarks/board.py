@@ -127,7 +127,7 @@ class _Group:
         chat = self._chat
         while True:
             command = await chat.send(chat.owner, f"/newgame {_SIZE.name}")
-            await wait_until(partial(live_boards, chat), "the board is sent", poll_ms=100)
+            await wait_until(partial(_has_board_below, command), "the board is sent", poll_ms=100)
             observer = _Observer(chat, await read_known_round(database, chat), self._results)
             async with asyncio.TaskGroup() as tasks:
                 acting = [tasks.create_task(self._guess(it, observer)) for it in self._players]
@@ -155,6 +155,11 @@ class _Group:
                 continue
             for label in (*guess, "Guess"):
                 await self._chat.press(player, boards[-1], label)
+
+
+def _has_board_below(command: Message) -> bool:
+    """The last round's board stays in the chat for some seconds."""
+    return any(board.id > command.id for board in live_boards(command.chat))
 
 
 def _choose_guess(board: Message) -> list[str]:
