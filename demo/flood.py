@@ -106,8 +106,10 @@ class Flood:
         for tick in range(run.duration_s * _TICKS_PER_S):
             if tick == _YOUR_GUESS_S * _TICKS_PER_S:
                 await self._type_your_guess()
-            await self._type_flood(run, is_timed=tick % _TICKS_PER_S == _TICKS_PER_S // 2)
-            await asyncio.sleep((tick + 1) / _TICKS_PER_S - run.stopwatch.elapsed_s)
+            is_mid_second = tick % _TICKS_PER_S == _TICKS_PER_S // 2
+            await self._type_flood(run, is_timed=is_mid_second)
+            next_tick_s = (tick + 1) / _TICKS_PER_S
+            await asyncio.sleep(next_tick_s - run.stopwatch.elapsed_s)
         run.phase = "clearing"
 
     async def _watch(self, run: _Run, scored_before: int) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from bot.texts import daily, settings_menu
-from bot.texts.names import cut_to_width, name_html
+from bot.texts.names import EMOJI_PX, cut_to_width, name_html
 from bot.texts.translator import Translator, code
 from engine.game.messages import ScoredGuess
 from engine.game.rules import is_probe
@@ -18,10 +18,9 @@ from engine.service.play.views import Board
 
 _CROWN: Final = "👑"
 _FLEXIBLE_LINES: Final = 5
-"""For tips and guesses. The other lines are the title, the task and the quoted block."""
+"""For tips and guesses. The other lines are the title, the task and the quote."""
 _LINE_PX: Final = 205
 """The width of a guess's line without its score, on a phone that is 360 px wide."""
-_EMOJI_PX: Final = 21
 _QUOTE_PX: Final = 19
 _CLOCK_PX: Final = 40
 """Telegram draws a message's time at the end of its last line, or adds a line for it."""
@@ -36,12 +35,13 @@ def render_board(
     """``latest`` has the newest guess last. A flood's ``summary`` stands above the guesses."""
     listed = _choose_guesses(board, latest)
     guesses = [*summary, *_list_guesses(translator, board, listed)]
-    tips = _list_tips(translator, board, listed, max(_FLEXIBLE_LINES - len(guesses), 0))
+    free_lines = max(_FLEXIBLE_LINES - len(guesses), 0)
+    tips = _list_tips(translator, board, listed, free_lines)
     lines = [
         _render_title(translator, board),
         translator.text("board_task", **translator.describe_size(board.size)),
         *tips,
-        _render_block(translator, board),
+        _render_quote(translator, board),
         *guesses,
     ]
     if translator.guess_by == "letters":
@@ -60,7 +60,7 @@ def _render_title(translator: Translator, board: Board) -> str:
 
 
 def _choose_guesses(board: Board, latest: Sequence[ScoredGuess]) -> list[ScoredGuess]:
-    """Return the guesses below the block: the latest ones, and above them the best one."""
+    """Return the guesses below the quote: the latest ones, and above them the best one."""
     if not latest:
         return []
     *older, newest = latest
@@ -71,11 +71,11 @@ def _choose_guesses(board: Board, latest: Sequence[ScoredGuess]) -> list[ScoredG
 
 
 def _is_same(guess: ScoredGuess, other: ScoredGuess | None) -> bool:
-    return other is not None and (guess.player, guess.emoji) == (other.player, other.emoji)
+    return other is not None and guess.key == other.key
 
 
-def _render_block(translator: Translator, board: Board) -> str:
-    """Quote the marked guess and its marks. Until there are any, the block announces them."""
+def _render_quote(translator: Translator, board: Board) -> str:
+    """Quote the marked guess and its marks. Before the first marks, quote the rule for them."""
     marked = board.marked
     if marked is None:
         return f"<blockquote>{translator.text('board_stuck')}</blockquote>"
@@ -100,7 +100,7 @@ def _list_guesses(translator: Translator, board: Board, listed: Sequence[ScoredG
 
 
 def _find_crowned(board: Board, listed: Sequence[ScoredGuess]) -> int | None:
-    """Return the index of the best guess, unless the block has it. A repeat gets no crown."""
+    """Return the index of the best guess, unless it is the marked guess. A repeat gets no crown."""
     if board.best is None or _is_same(board.best, board.marked):
         return None
     return next(index for index, guess in enumerate(listed) if _is_same(guess, board.best))
@@ -116,10 +116,10 @@ def _render_guess(
 ) -> str:
     """Shorten the name, so that the line doesn't wrap. A guess without points gets no crown."""
     separator = " "
-    free_px = _LINE_PX - reserved_px - _EMOJI_PX * len(guess.emoji)
+    free_px = _LINE_PX - reserved_px - EMOJI_PX * len(guess.emoji)
     if has_crown and guess.points:
         separator = _CROWN
-        free_px -= _EMOJI_PX
+        free_px -= EMOJI_PX
     name = cut_to_width(guess.name.replace(_CROWN, "·"), free_px)
     score = translator.render_score(guess.points, len(guess.emoji))
     return f"{code(guess.emoji)} <b>{score}</b>{separator}{name_html(name, tag)}"

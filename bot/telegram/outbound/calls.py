@@ -276,10 +276,14 @@ def _find_round(content: Message) -> RoundId | None:
 
 
 def _find_commented_post(message: OutgoingMessage) -> int | None:
-    """Return the message that leads an answer into the comments where it was asked for, if any."""
+    """Return the channel post under which the answered guess was typed, if any.
+
+    For an ``OTHER_POST`` refusal, return the refused command instead. The refusal is then never
+    merged, so it can't land in the round's own comments.
+    """
     content = message.content
     if isinstance(content, Refusal) and content.reason is Reason.OTHER_POST:
-        return message.reply_to  # in the round's own comments it would be false
+        return message.reply_to
     return content.commented_post if isinstance(content, GuessResult) else None
 
 
@@ -296,9 +300,9 @@ def find_outdated(
     messages: Sequence[OutgoingMessage], open_round: Round | None
 ) -> list[OutgoingMessage]:
     """Return the announcements that a round is about to end, if it has ended meanwhile."""
-    current = {None, open_round.id if open_round else None}
+    open_id = open_round.id if open_round else None
     actions = [message for message in messages if isinstance(message.content, AdminAction)]
-    return [action for action in actions if _find_round(action.content) not in current]
+    return [action for action in actions if _find_round(action.content) not in {None, open_id}]
 
 
 def find_board_updates(messages: Sequence[OutgoingMessage]) -> list[OutgoingMessage]:
