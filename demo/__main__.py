@@ -1,4 +1,4 @@
-"""``make demo``. It handles Ctrl-C before the imports, which take seconds."""
+"""Runs ``make demo``. The Ctrl-C handler is set first, because the imports take seconds."""
 
 import sys
 

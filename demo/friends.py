@@ -65,7 +65,7 @@ class Friends:
         self._tried: deque[Codes] = deque(maxlen=100)
 
     def notice_visitor(self) -> None:
-        """Nobody plays before the page is opened."""
+        """Start the friends' clock. They don't play before the page is first opened."""
         if self._visited_at == math.inf:
             self._visited_at = time.monotonic()
             self._next_turn_at = self._visited_at + _PATIENCE_S

@@ -14,10 +14,10 @@ _PACE_MS: Final = 100
 
 
 class GuessQueue(FifoLanes):
-    """The lanes or one FIFO queue, which can be slowed down for all workers together."""
+    """A queue that can be switched to FIFO, and slowed down."""
 
     async def slow_down(self, duration_s: int) -> None:
-        """Hand out one guess a claim, at a fixed rate."""
+        """For ``duration_s``, let all workers together claim one guess every ``_PACE_MS``."""
         now_ms = unix_ms()
         until_ms = now_ms + duration_s * 1_000
         await self.server.run(("HSET", self._pace_key, "until", until_ms, "turn", now_ms))

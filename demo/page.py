@@ -150,7 +150,7 @@ class Demo:
         )
 
     async def run(self) -> None:
-        """Let everybody else play until cancelled."""
+        """Run the friends and the floods until cancelled."""
         # The demo is cancelled instead of stopped, because a turn may wait for a toast.
         async with asyncio.TaskGroup() as group:
             group.create_task(repeat(self._let_friends_play, _TURN_CHECK_S, asyncio.Event()))

@@ -1,4 +1,4 @@
-"""The first Ctrl-C stops the demo. Later ones are ignored, so that they can't cut its cleanup."""
+"""The first Ctrl-C stops the demo. Later ones are ignored, so that its cleanup can finish."""
 
 import signal
 from collections.abc import Callable

@@ -81,7 +81,7 @@ async def watch_bot(process: asyncio.subprocess.Process) -> None:
 
 
 async def race(*jobs: Coroutine[object, None, None]) -> None:
-    """Run jobs until one of them ends, cancel the others, and raise its error."""
+    """Run jobs until the first one ends, and cancel the others. Raise its error, if any."""
     tasks = [asyncio.create_task(job) for job in jobs]
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

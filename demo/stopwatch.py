@@ -15,7 +15,10 @@ Sender = Literal["you", "flood"]
 
 @dataclass(slots=True)
 class Wait:
-    """Times are in seconds since the stopwatch started. Talk and refused guesses never queue."""
+    """Times are in seconds since the stopwatch started.
+
+    ``has_queued`` stays False for a refused guess, and for a message that is not a guess.
+    """
 
     sender: Sender
     sent_s: float

@@ -15,7 +15,7 @@ FIFO_GROUP: Final = "ROM00000000001"
 
 
 class FifoLanes(Lanes):
-    """While its switch is on, it puts all new jobs into one lane without a cap.
+    """Lanes with a switch. While it is on, all new jobs go into one lane without a cap.
 
     The switch is a key in Redis, so it works at once in every process.
     """
@@ -63,7 +63,7 @@ def _unwrap(job: Job) -> Job:
 
 @contextmanager
 def replace_queues(kinds: Mapping[str, type[Lanes]]) -> Iterator[None]:
-    """Make this process build queues from other classes, by name."""
+    """Patch how this process builds queues. ``kinds`` maps a queue's name to its class."""
 
     def build_queue(redis: Any, name: str, **options: Any) -> Lanes:
         kind = kinds.get(name, Lanes)

@@ -79,7 +79,7 @@ class Inspector:
     async def find_oldest_us(self, state: State, group: str) -> int | None:
         """Return the lowest `Job.seq` of a group's jobs in a state, or None if it has none.
 
-        Unless the state is `State.WAITING`, only its first 1,000 jobs are compared.
+        Only the group's first 1,000 jobs are compared, unless the state is `State.WAITING`.
         """
         if state is State.WAITING:  # these entries begin with `seq`, so no payload is read
             entries = await self.read_entries(state, group)
