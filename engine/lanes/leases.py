@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+import traceback
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
@@ -151,9 +152,12 @@ class Leases:
 
     async def retry(self, job: Job, error: BaseException) -> None:
         settlement = await self._lanes.retry(job, summarize_error(error))
-        _log.warning(
-            f"job_{settlement}", job=job.id, group=job.group, attempts=job.attempts, exc_info=error
-        )
+        event = f"job_{settlement}"
+        log = _log.bind(job=job.id, group=job.group, attempts=job.attempts)
+        if structlog.is_configured():
+            log.warning(event, exc_info=error)
+        else:  # structlog's default traceback shows local variables, which may hold passwords
+            log.warning(event, exception="".join(traceback.format_exception(error)))
 
     async def send_completions(self) -> None:
         with self._completions.sending() as jobs:
