@@ -32,6 +32,17 @@ async def test_stats_add_up_and_name_the_deepest_groups_of_all(partitions: Parti
     assert [group.waiting for group in stats.deepest] == [8, 7, 6, 1, 0]
 
 
+@pytest.mark.parametrize("verb", ["redrive", "delete_dead"])
+async def test_generator_of_dead_letters_reaches_every_partition(redis: Redis, verb: str) -> None:
+    queues = [Lanes(redis, name, job_kind="JOB", max_attempts=1) for name in ("cm.0", "cm.1")]
+    for number, lanes in enumerate(queues):
+        await lanes.enqueue(room(number), job(number), b"")
+        (claimed,) = await lanes.claim(1, 60_000)
+        await lanes.retry(claimed, "it failed")
+    settle = getattr(Partitions(queues), verb)
+    assert await settle(job(number) for number in range(2)) == 2
+
+
 def test_partitions_need_a_queue() -> None:
     with pytest.raises(ValueError, match="at least one queue"):
         Partitions([])
