@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from bot.texts.render import Renderer
+from bot.texts.translator import code
 from engine.game.messages import BoardUpdate, GuessResult
 from engine.game.rules import Mark
 from engine.service.play import miniapp_views
@@ -41,6 +43,17 @@ async def test_misses_count_in_the_order_of_scoring_within_a_batch(room: Room) -
     assert board.marked.emoji == board.best.emoji == await spell(room, "abef")
     announced = [answer for answer in await room.messages(GuessResult) if answer.marked]
     assert [answer.guess.emoji for answer in announced] == [await spell(room, "abfe")]
+
+
+async def test_marked_guess_is_listed_once_although_it_was_sent_last(room: Room) -> None:
+    await room.post("/newgame")
+    await send(room, "aefg aegh aehg aehf")
+    await send(room, "abef", BEN)
+    await score_all(room.services)
+    board = await room.board()
+    assert board.marked is not None
+    html = Renderer().render_board(board, await room.messages(GuessResult))
+    assert html.count(code(board.marked.emoji)) == 1
 
 
 async def test_marked_guess_stays_visible_below_many_better_ones(
