@@ -33,31 +33,45 @@ async def move_game_to_command(
     """
     if message.chat.type != ChatType.SUPERGROUP:
         return
-    redis = services.redis
-    current_id = await boards.read_commented_post(redis, request.location)
-    post_id = find_commented_post(message)
-    is_discussion_group = post_id is not None or current_id is not None  # threads begin with posts
-    if post_id is None and (is_discussion_group or command.moves_game):
-        post_id = _find_possible_post(message)
-    if post_id != current_id:
-        if await access.is_ignored(services, request):
-            return
-        if await _has_open_round(services, request):
-            if command.shows_board and post_id is not None and is_discussion_group:
-                _refuse_other_post(request, current_id)
-            return
-        if current_id is not None and not command.moves_game:
-            return
-    if post_id is not None:
-        await boards.record_comments(redis, request.location, post_id)
-    elif current_id is not None:
-        await boards.forget_comments(redis, request.location)
+    game_post = await boards.read_commented_post(services.redis, request.location)
+    known_post = _find_known_post(message, is_discussion_group=game_post is not None)
+    asked_post = known_post
+    if known_post is None and command.moves_game:
+        asked_post = _find_possible_post(message)
+    if asked_post == game_post:
+        if game_post is not None:  # the record expires unless it is renewed
+            await boards.record_comments(services.redis, request.location, game_post)
+        return
+    if await access.is_ignored(services, request):
+        return
+    if await _has_open_round(services, request):
+        if command.shows_board and known_post is not None:
+            _refuse_other_post(request, game_post)
+        return
+    if command.moves_game or game_post is None:
+        await _move_game(services, request, asked_post)
+
+
+async def _move_game(services: Services, request: Request, post: int | None) -> None:
+    """Move the game into the comments of a post. None moves it into the group itself."""
+    if post is None:
+        await boards.forget_comments(services.redis, request.location)
+    else:
+        await boards.record_comments(services.redis, request.location, post)
 
 
 def _refuse_other_post(request: Request, round_post: int | None) -> NoReturn:
     if is_shown_outside_chat(request.request_id):  # a toast has no link, so it points to /board
         raise RefusedError(Reason.ROUND_RUNNING)
     raise RefusedError(Reason.OTHER_POST, thread=round_post or 0)
+
+
+def _find_known_post(message: Message, *, is_discussion_group: bool) -> int | None:
+    """Return the post that a message is under. A discussion group's threads begin with posts."""
+    post = find_commented_post(message)
+    if post is None and is_discussion_group:
+        return _find_possible_post(message)
+    return post
 
 
 def _find_possible_post(message: Message) -> int | None:
