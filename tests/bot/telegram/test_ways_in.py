@@ -8,6 +8,7 @@ from engine import redis_keys
 from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, User
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot
+from tests.bot.telegram.guessing import are_updates_handled, hold_messages
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 
@@ -100,6 +101,21 @@ async def test_asking_for_a_round_under_another_post_gets_a_link_to_it(
         answer = await group.wait_for("but not under this post", number + 1)
         assert answer.reply_to is command
         assert answer.keyboard[0][0]["url"].endswith(f"/{board.id}?thread={post.id}")
+
+
+@pytest.mark.usefixtures("large_bucket", "bot")
+async def test_links_that_wait_together_each_appear_under_their_own_post(
+    redis: Redis, group: Chat, ana: User
+) -> None:
+    post, *other_posts = [await group.send(AUTO_FORWARD, "News") for _ in range(3)]
+    await group.send(ana, "/newgame", reply_to=post)
+    await group.wait_for("Round 1")
+    async with hold_messages(redis):
+        commands = [await group.send(ana, "/board", reply_to=other) for other in other_posts]
+        await wait_until(lambda: are_updates_handled(group, redis), "both are refused")
+    for number, command in enumerate(commands, 1):
+        await group.wait_for("but not under this post", number)
+        assert group.sent[number].message.reply_to is command
 
 
 @pytest.mark.usefixtures("bot")
