@@ -119,6 +119,16 @@ async def test_links_that_wait_together_each_appear_under_their_own_post(
 
 
 @pytest.mark.usefixtures("bot")
+async def test_group_is_offered_no_button_for_a_board_that_may_be_too_young_to_move(
+    group: Chat, ana: User
+) -> None:
+    await group.send(ana, "/newgame")
+    await group.wait_for("Round 1")
+    await group.send(ana, "/g hello")
+    assert "The board" not in (await group.wait_for("/board shows which")).labels
+
+
+@pytest.mark.usefixtures("bot")
 async def test_button_from_before_a_migration_says_that_it_no_longer_works(
     telegram: FakeTelegram, ana: User
 ) -> None:
