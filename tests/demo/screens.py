@@ -12,7 +12,7 @@ from tests.support.browser import SCREENS
 
 
 async def photograph(home: Path) -> None:
-    """Save a phone's first screen, and both results beside the group and beside the Mini App."""
+    """Save the first screens, and both results beside the group and beside the Mini App."""
     async with run_demo(home) as url, open_browser() as browser:
         page = await browser.new_page(viewport={"width": 390, "height": 780})
         await page.goto(url)
@@ -23,6 +23,8 @@ async def photograph(home: Path) -> None:
 
         await page.set_viewport_size(LAPTOP)
         await page.reload()
+        await expect(keys).to_have_count(8)
+        await page.screenshot(path=SCREENS / "demo-laptop.png")
         for queue, guess in (("fifo", emoji[:4]), ("lanes", emoji[2:6])):
             button = page.locator(f"#{queue} button")
             await button.click()
