@@ -11,11 +11,13 @@ from bot.settings import Settings
 from bot.telegram.outbound import messenger
 from engine import ids, redis_keys
 from engine.game.messages import AdminAction, GuessResult, Message, ScoredGuess
+from engine.game.model import Room
 from engine.ids import PlayerId
 from engine.service.core.context import Services
 from engine.service.core.directory import read_rooms
 from engine.service.core.work import unit_of_work
 from engine.service.play.rounds import end_round
+from engine.service.workers import delivery
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
 from testbed.rounds import live_boards, read_round, start_round
 from testbed.waiting import wait_until
@@ -138,6 +140,29 @@ async def test_late_reveal_does_not_delete_the_next_board(
 
     await wait_until(is_all_deleted, "no deletion is scheduled")
     assert live_boards(group) == [board]
+
+
+async def test_worker_that_wakes_from_a_stall_leaves_the_next_round_a_board(
+    services: Services, bot: Settings, group: Chat, ana: User
+) -> None:
+    right, _ = await start_round(bot, group, ana)
+    room_id = (await read_round(bot, group)).room
+
+    async def read_room() -> Room:
+        return (await read_rooms(services, [room_id]))[room_id]
+
+    async def has_board() -> bool:
+        return (await read_room()).has_board_of((await read_round(bot, group)).id)
+
+    await wait_until(has_board, "the first board is recorded")
+    room_before_stall = await read_room()
+    await group.send(ana, right)
+    await group.wait_for("cracked it")
+    await start_round(bot, group, ana)
+    await wait_until(has_board, "the second board is recorded")
+    # The stalled worker has repeated the first round's reveal, which leaves no board.
+    await delivery._record_delivery(services, [], room_before_stall, board=None)
+    await wait_until(has_board, "the second round has a board again")
 
 
 async def test_guess_at_the_daily_stays_off_the_next_board(
