@@ -193,9 +193,13 @@ class Model:
         self.state.held.pop(group, None)
         self._join([group], now)
         ring = self.state.ring
-        if group in ring and now - min(self.state.served.values()) <= patience_ms * 1000:
+        if now - min(self.state.served.values(), default=now) > patience_ms * 1000:
+            return
+        if group in ring:
             ring.remove(group)
             ring.insert(0, group)
+        elif self.state.pending.get(group):
+            self.state.turns[group]["hurried"] = 1
 
     def pause(self, group: str, now: int) -> None:
         if group not in self.state.paused and group in self.state.turns:
@@ -346,7 +350,8 @@ class Model:
                 group in state.paused or group in state.held or self._count_free_slots(group) <= 0
             )
             if state.pending.get(group) and group not in state.ring and not is_blocked:
-                state.ring.append(group)
+                is_hurried = state.turns[group].pop("hurried", 0)
+                state.ring.insert(0 if is_hurried else len(state.ring), group)
                 state.served[group] = now
 
     def _leave(self, group: str) -> None:

@@ -180,6 +180,17 @@ async def test_hurried_group_is_next_unless_another_is_starving(lanes: Lanes, re
     assert second.id == job(0)
 
 
+async def test_group_that_is_hurried_at_its_ceiling_is_next_once_it_has_a_slot(
+    lanes: Lanes,
+) -> None:
+    await lanes.limit(room(0), 1)
+    await lanes.enqueue_many([Submission(room(number), job(number), b"") for number in range(3)])
+    running = await lanes.claim(1, 60_000)
+    await lanes.enqueue_many([Submission(room(0), job(3), b"", hurry=True)])
+    (following,) = await lanes.claim(1, 60_000, completed=running)
+    assert following.id == job(3)
+
+
 async def test_lower_weight_shortens_a_visit_that_has_begun(lanes: Lanes) -> None:
     await lanes.weight(room(0), 100)
     await lanes.enqueue_many([Submission(room(it % 2), job(it), b"") for it in range(20)])
