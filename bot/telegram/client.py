@@ -13,7 +13,7 @@ from engine.service.core.context import Services
 class TelegramClient:
     """A bot, with the limits and caches that handlers, deliveries and the Mini App share."""
 
-    def __init__(self, services: Services, bot: Bot, calls_per_second: int) -> None:
+    def __init__(self, services: Services, bot: Bot, calls_per_second: int | None) -> None:
         self.bot = bot
         self.rate_limiter = RateLimiter(services.redis, calls_per_second)
         self.admins = ChatAdmins(services, bot)

@@ -15,11 +15,12 @@ from telegram.error import BadRequest, ChatMigrated, Forbidden, RetryAfter, Tele
 from bot.telegram.api import retry_after_ms
 from bot.telegram.boards import forget_message
 from bot.telegram.client import TelegramClient
+from bot.telegram.rate_limiter import Priority
 from engine import redis_keys
 from engine.game.model import ChatLocation
 from engine.lanes import write_even_if_full
 from engine.service.core.context import Services
-from engine.service.core.tasks import repeat
+from engine.service.core.tasks import BackgroundTasks, cancel_on_stop, repeat
 
 _NOTICE_MS: Final = 60_000
 _OLD_BOARD_MS: Final = 10_000
@@ -27,6 +28,7 @@ _OLD_BOARD_MS: Final = 10_000
 _RETRY_MS: Final = 60_000
 _CHECK_S: Final = 1
 _BATCH_SIZE: Final = 50
+_MAX_CALLS: Final = 50
 _CLAIM_DUE: Final = """#!lua flags=allow-oom
 -- Returns the deletions that are due, and postpones them in case the caller fails.
 local deletions_key = KEYS[1]
@@ -77,27 +79,39 @@ class MessageRemover:
         self._bot = client.bot
         self._rate_limiter = client.rate_limiter
         self._claim_due = services.redis.register_script(_CLAIM_DUE)
+        self._slots = asyncio.Semaphore(_MAX_CALLS)
+        self._tasks = BackgroundTasks()
 
     async def run(self, stop: asyncio.Event) -> None:
-        await repeat(self._remove_due_messages, _CHECK_S, stop, stop, busy_s=0)
+        """Run until ``stop``. The next worker repeats the deletions that were interrupted."""
+        try:
+            await cancel_on_stop(repeat(self._remove_due_messages, _CHECK_S, stop, busy_s=0), stop)
+        finally:
+            await self._tasks.cancel()
 
-    async def _remove_due_messages(self, stop: asyncio.Event) -> bool:
-        """Serve the chats of one batch concurrently. Return whether more messages may be due."""
+    async def _remove_due_messages(self) -> bool:
+        """Start a task for each chat of a batch. Return whether more messages may be due."""
         now_ms = self._services.clock.now_ms()
         values = [now_ms, now_ms + _RETRY_MS, _BATCH_SIZE]
         claimed = await self._claim_due([redis_keys.DELETIONS], values)
         by_chat = defaultdict(list)
         for deletion in map(_Deletion.decode, claimed):
             by_chat[deletion.location.chat_ref].append(deletion)
-        await asyncio.gather(*(self._remove_in_chat(each, stop) for each in by_chat.values()))
+        for deletions in by_chat.values():
+            await self._slots.acquire()
+            self._tasks.spawn(self._remove_in_slot(deletions))
         return len(claimed) == _BATCH_SIZE
 
-    async def _remove_in_chat(self, deletions: Sequence[_Deletion], stop: asyncio.Event) -> None:
+    async def _remove_in_slot(self, deletions: Sequence[_Deletion]) -> None:
+        try:
+            await self._remove_in_chat(deletions)
+        finally:
+            self._slots.release()
+
+    async def _remove_in_chat(self, deletions: Sequence[_Deletion]) -> None:
         """Stop at the first temporary failure. The remaining messages are claimed again later."""
         redis = self._services.redis
         for deletion in deletions:
-            if stop.is_set():  # each call may wait for its timeout
-                return
             is_settled = await self._remove(deletion)
             if not is_settled:
                 return
@@ -133,11 +147,9 @@ class MessageRemover:
                 raise
         else:
             return True
-        wait_ms = await self._rate_limiter.reserve_call(location, goes_first=True)
-        if wait_ms:
+        wait = await self._rate_limiter.reserve_call(location, Priority.REVEAL)
+        if wait is not None:
             return False
-        try:
+        async with self._rate_limiter.calling(location, Priority.REVEAL):
             await self._bot.edit_message_reply_markup(location.chat_ref, message_id)
-        finally:
-            await self._rate_limiter.end_call(location)
         return True

@@ -23,6 +23,7 @@ from testbed.fake_telegram.chats import (
     User,
 )
 from testbed.fake_telegram.faults import Fault
+from testbed.fake_telegram.limits import GlobalLimit
 from testbed.fake_telegram.methods import Call
 from testbed.fake_telegram.telegram import FakeTelegram
 
@@ -34,6 +35,7 @@ __all__ = [
     "Chat",
     "FakeTelegram",
     "Fault",
+    "GlobalLimit",
     "Message",
     "Press",
     "User",

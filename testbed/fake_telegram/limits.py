@@ -5,8 +5,10 @@ https://core.telegram.org/bots/faq#my-bot-is-hitting-limits-how-do-i-avoid-this
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections import defaultdict, deque
+from enum import Enum, auto
 from math import ceil
 from typing import Final
 
@@ -17,62 +19,123 @@ _GROUP_LIMIT: Final = (20, 60_000)
 """Calls per sliding window of 60 seconds."""
 _PRIVATE_LIMIT: Final = (3, 2_800)
 """One call per second with short bursts, allowing for 200 ms of network jitter."""
-_TOTAL_LIMIT: Final = (30, 1_000)
+_GLOBAL_CALLS_PER_SECOND: Final = 30
+_BAN_MS: Final = 10_000
+_MAX_HOLD_MS: Final = 8_000
 _IN_FLIGHT_MS: Final = 50
 """Grace period for calls that were already in flight when a 429 was sent."""
 
 
+class GlobalLimit(Enum):
+    """What happens to a call beyond 30 a second. We don't know which of these Telegram does."""
+
+    NONE = auto()
+    REFUSE = auto()
+    """It gets a 429."""
+    BAN = auto()
+    """All calls get a 429 for ten seconds."""
+    HOLD = auto()
+    """It waits for up to 8 s without a 429, as in Telegram's own Bot API server."""
+
+
 class RateLimits:
-    """Enforces rate limits and records each violation.
+    """Enforces rate limits, and records each violation of a limit that the bot can know.
 
     Args:
         problems: receives one line per violation.
-        is_unlimited: enforce only the 429s that a test injects.
+        is_unlimited: don't enforce the limits of each chat.
+
+    Attributes:
+        global_limit: may be changed at any time.
     """
 
     def __init__(self, problems: list[str], *, is_unlimited: bool) -> None:
+        self.global_limit = GlobalLimit.NONE
         self._problems = problems
         self._is_unlimited = is_unlimited
         self._calls: defaultdict[int, deque[int]] = defaultdict(deque)
+        self._global_calls = deque[int](maxlen=_GLOBAL_CALLS_PER_SECOND)
+        self._banned_until_ms = 0
+        self._last_messages_ms: dict[int, int] = {}
         self._holds: dict[int, tuple[int, int]] = {}
 
     def refuse(self, chat_id: int, retry_after_s: int) -> ApiError:
         """Return a 429 error, and block messages and edits in the chat until it expires."""
-        now_ms = time.monotonic_ns() // 1_000_000
+        now_ms = _now_ms()
         self._holds[chat_id] = now_ms, now_ms + retry_after_s * 1_000
         return _too_many_requests(retry_after_s)
 
-    def count(self, chat: Chat) -> None:
+    async def count(self, chat: Chat, *, is_edit: bool) -> None:
         """Count a message or an edit.
 
         Raises:
             ApiError: the call exceeds a limit, or an earlier 429 has not expired.
         """
-        now_ms = time.monotonic_ns() // 1_000_000
+        self._check_earlier_429(chat)
+        if self.global_limit is not GlobalLimit.NONE:
+            await self._count_globally(chat)
+        if not is_edit:
+            self._count_in_slow_mode(chat)
+        if not self._is_unlimited:
+            self._count_in_chat(chat)
+
+    def _check_earlier_429(self, chat: Chat) -> None:
+        now_ms = _now_ms()
         began_ms, until_ms = self._holds.get(chat.id, (0, 0))
-        if now_ms < until_ms:
-            if began_ms + _IN_FLIGHT_MS <= now_ms < until_ms - _IN_FLIGHT_MS:
-                self._problems.append(
-                    f"{chat.title}: a call {until_ms - now_ms} ms before the end of a 429"
-                )
-            raise _too_many_requests(ceil((until_ms - now_ms) / 1_000))
-        if self._is_unlimited:
+        if now_ms >= until_ms:
             return
-        limits = {
-            chat.id: _PRIVATE_LIMIT if chat.kind == "private" else _GROUP_LIMIT,
-            0: _TOTAL_LIMIT,
-        }
-        for key, (limit, window_ms) in limits.items():
-            calls = self._calls[key]
-            while calls and calls[0] <= now_ms - window_ms:
-                calls.popleft()
-            if len(calls) >= limit:
-                self._problems.append(
-                    f"{chat.title if key else 'all chats'}: over {limit} calls in {window_ms} ms"
-                )
-                raise self.refuse(chat.id, ceil((calls[0] + window_ms - now_ms) / 1_000))
-        for key in limits:
-            self._calls[key].append(now_ms)
+        if began_ms + _IN_FLIGHT_MS <= now_ms < until_ms - _IN_FLIGHT_MS:
+            self._problems.append(
+                f"{chat.title}: a call {until_ms - now_ms} ms before the end of a 429"
+            )
+        raise _too_many_requests(ceil((until_ms - now_ms) / 1_000))
+
+    async def _count_globally(self, chat: Chat) -> None:
+        now_ms = _now_ms()
+        if now_ms < self._banned_until_ms:
+            raise self._refuse_until(chat, self._banned_until_ms)
+        allowed_ms = now_ms
+        if len(self._global_calls) == _GLOBAL_CALLS_PER_SECOND:
+            allowed_ms = max(now_ms, self._global_calls[0] + 1_000)
+        wait_ms = allowed_ms - now_ms
+        if wait_ms and self.global_limit is GlobalLimit.BAN:
+            self._banned_until_ms = now_ms + _BAN_MS
+            raise self._refuse_until(chat, self._banned_until_ms)
+        max_wait_ms = _MAX_HOLD_MS if self.global_limit is GlobalLimit.HOLD else 0
+        if wait_ms > max_wait_ms:
+            raise self._refuse_until(chat, allowed_ms)
+        self._global_calls.append(allowed_ms)
+        await asyncio.sleep(wait_ms / 1_000)
+
+    def _count_in_slow_mode(self, chat: Chat) -> None:
+        is_admin = chat.members[chat.telegram.bot.id].status == "administrator"
+        if not chat.slow_mode_s or is_admin:
+            return
+        now_ms = _now_ms()
+        if chat.id in self._last_messages_ms:
+            allowed_ms = self._last_messages_ms[chat.id] + chat.slow_mode_s * 1_000
+            if now_ms < allowed_ms:
+                raise self._refuse_until(chat, allowed_ms)
+        self._last_messages_ms[chat.id] = now_ms
+
+    def _count_in_chat(self, chat: Chat) -> None:
+        now_ms = _now_ms()
+        limit, window_ms = _PRIVATE_LIMIT if chat.kind == "private" else _GROUP_LIMIT
+        calls = self._calls[chat.id]
+        while calls and calls[0] <= now_ms - window_ms:
+            calls.popleft()
+        if len(calls) >= limit:
+            self._problems.append(f"{chat.title}: over {limit} calls in {window_ms} ms")
+            raise self._refuse_until(chat, calls[0] + window_ms)
+        calls.append(now_ms)
+
+    def _refuse_until(self, chat: Chat, allowed_ms: int) -> ApiError:
+        retry_after_s = ceil((allowed_ms - _now_ms()) / 1_000)
+        return self.refuse(chat.id, max(retry_after_s, 1))
+
+
+def _now_ms() -> int:
+    return time.monotonic_ns() // 1_000_000
 
 
 def _too_many_requests(retry_after_s: int) -> ApiError:

@@ -255,7 +255,7 @@ class Methods:
         keyboard = self._read_keyboard(parameters, chat)
         topic = self._read_topic(parameters, chat)
         reply_to = self._read_reply(parameters, chat, topic)
-        self._telegram.limits.count(chat)
+        await self._telegram.limits.count(chat, is_edit=False)
         message = chat.create_message(self._telegram.bot, text, entities)
         message.html = parameters["text"]
         message.keyboard = keyboard
@@ -275,7 +275,7 @@ class Methods:
                 "message is not modified: specified new message content and reply markup are "
                 "exactly the same as a current content and reply markup of the message"
             )
-        self._telegram.limits.count(chat)
+        await self._telegram.limits.count(chat, is_edit=True)
         message.text = text
         message.entities = entities
         message.keyboard = keyboard
@@ -290,7 +290,7 @@ class Methods:
         message = self._find_message(parameters, chat, "edit")
         if keyboard == message.keyboard:
             raise bad_request("message is not modified")
-        self._telegram.limits.count(chat)
+        await self._telegram.limits.count(chat, is_edit=True)
         message.keyboard = keyboard
         return message.to_dict()
 

@@ -32,7 +32,7 @@ class FakeTelegram:
         port: 0 picks a free one.
         host: the address to listen on.
         reads_all: turn off privacy mode, in which the bot gets only commands and replies.
-        is_unlimited: turn off rate limits.
+        is_unlimited: turn off the rate limits of each chat.
         webhook_timeout_ms: the timeout of a webhook request.
 
     Attributes:
@@ -46,6 +46,7 @@ class FakeTelegram:
         on_call: called with each call that the fake has handled.
         commands: the bot's menu, by scope.
         updates: unacknowledged updates.
+        limits: the rate limits. Set its ``global_limit`` to limit all chats together.
         webhook_backoffs_s: the waits before a post is repeated; see ``REAL_BACKOFFS_S``.
         round_trip_ms: each request and each response between Telegram and the bot takes half.
     """

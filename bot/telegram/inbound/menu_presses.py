@@ -8,6 +8,7 @@ from telegram import CallbackQuery, MaybeInaccessibleMessage
 from bot.telegram.callback_data import MenuAction
 from bot.telegram.client import TelegramClient
 from bot.telegram.inbound.senders import read_language
+from bot.telegram.rate_limiter import Priority
 from bot.telegram.toasts import Toast
 from bot.texts.render import Renderer
 from engine.game.days import DAY_MS
@@ -34,7 +35,7 @@ class MenuPresses:
         menu = query.message
         assert menu is not None  # noqa: S101 - the allow-list has checked it
         # Estimate first: afterwards, the edit may already have used the chat's last call.
-        wait_ms = await self._rate_limiter.estimate_menu_wait_ms(request.location)
+        wait_ms = await self._rate_limiter.read_chat_wait_ms(request.location, Priority.MENU)
         await self._apply(request, menu, action)
         # Read it again: the press may have changed the language.
         renderer = Renderer(await read_language(self._services, query.from_user))

@@ -8,6 +8,7 @@ from typing import Final
 from telegram import InlineKeyboardMarkup
 
 from bot.telegram import boards, keyboards, menu_keyboards
+from bot.telegram.rate_limiter import Priority
 from bot.texts import settings_menu
 from bot.texts.render import Renderer
 from engine.game.messages import (
@@ -56,7 +57,7 @@ class Call:
     """A call that sends or edits one Telegram message, and the outbox messages that it delivers.
 
     ``is_board``: it shows the open round. ``is_notice``: it is deleted after a minute.
-    ``is_silent``: it makes no notification sound. ``can_wait``: it yields to all other calls.
+    ``is_silent``: it makes no notification sound.
     """
 
     method: CallMethod
@@ -64,20 +65,15 @@ class Call:
     html: str
     keyboard: InlineKeyboardMarkup | None = None
     reply_to: int | None = None
+    priority: Priority = Priority.ANSWER
     is_board: bool = False
     is_silent: bool = False
-    can_wait: bool = False
     is_notice: bool = False
     menu_id: int | None = None
 
     @property
     def changes_board(self) -> bool:
         return self.method in {CallMethod.EDIT_BOARD, CallMethod.REPLACE_BOARD}
-
-    @property
-    def goes_first(self) -> bool:
-        """Whether it is a reveal or a board that somebody asked for."""
-        return self.method is CallMethod.REPLACE_BOARD and not self.is_silent
 
     @property
     def ends_round(self) -> bool:
@@ -113,7 +109,7 @@ def render_reveal(
     of_round = [message for message in earlier if _find_round(message.content) == round_id]
     useless = [message for message in of_round if _is_counted_answer(message.content)]
     method = CallMethod.SEND if is_late else CallMethod.REPLACE_BOARD
-    return Call(method, [reveal, *useless], html, keyboard, reveal.reply_to)
+    return Call(method, [reveal, *useless], html, keyboard, reveal.reply_to, Priority.REVEAL)
 
 
 def find_board_messages(
@@ -194,7 +190,13 @@ def plan_board(method: CallMethod, room: Room, messages: Sequence[OutgoingMessag
     It makes a sound only if it is the round's first board, or was asked for.
     """
     is_silent = room.board_message is not None and not _is_board_requested(messages)
-    return Call(method, messages, html="", is_board=True, is_silent=is_silent)
+    priority = Priority.ANSWER
+    if method is CallMethod.REPLACE_BOARD and not is_silent:
+        priority = Priority.REVEAL
+    # In a forum, a refresh that yields would hold up the answers in other topics.
+    if method is CallMethod.EDIT_BOARD and not has_typed_guess(messages) and not room.has_topics:
+        priority = Priority.REFRESH
+    return Call(method, messages, html="", priority=priority, is_board=True, is_silent=is_silent)
 
 
 def render_board(
@@ -226,7 +228,14 @@ def render_menu(
     carried = [message for message in messages if _is_same_menu(message.content, menu)]
     html = settings_menu.render_page(renderer, menu.page, view)
     keyboard = menu_keyboards.build_menu_keyboard(renderer, menu.page, view)
-    return Call(CallMethod.SHOW_MENU, carried, html, keyboard, menu_id=menu.message_id)
+    return Call(
+        CallMethod.SHOW_MENU,
+        carried,
+        html,
+        keyboard,
+        priority=Priority.MENU,
+        menu_id=menu.message_id,
+    )
 
 
 def _is_same_menu(content: Message, menu: SettingsMenu) -> bool:
@@ -255,9 +264,9 @@ def render_message(
         html,
         keyboard,
         reply_to,
+        priority=Priority.DIGEST if is_digest else Priority.ANSWER,
         is_notice=is_notice,
         is_silent=is_digest,
-        can_wait=is_digest,
     )
 
 

@@ -20,7 +20,7 @@ from tests.bot.telegram.guessing import hold_messages, wait_for_scored
 
 pytestmark = [
     pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True),
-    pytest.mark.usefixtures("large_bucket"),
+    pytest.mark.usefixtures("large_burst"),
 ]
 
 

@@ -22,7 +22,7 @@ async def read_toast(chat: Chat, user: User, label: str) -> str:
     return await press.answer
 
 
-@pytest.mark.usefixtures("large_bucket")
+@pytest.mark.usefixtures("large_burst")
 async def test_group_uses_the_admin_language_and_toasts_use_the_player_language(
     telegram: FakeTelegram, bot: Settings
 ) -> None:

@@ -4,162 +4,261 @@ from __future__ import annotations
 
 import asyncio
 import time
-from contextlib import suppress
+from collections.abc import Iterable
 
 import pytest
 from redis.asyncio import Redis
 
 from bot.telegram import rate_limiter
-from bot.telegram.rate_limiter import RateLimiter
+from bot.telegram.rate_limiter import Priority, RateLimiter, read_slowdown
+from engine import redis_keys
 from engine.game.model import ChatLocation
 from testbed.waiting import TIMEOUT_S
+
+_PRIVATE = ChatLocation(1, is_private=True)
+_NEVER_MS = 600_000
+
+
+@pytest.fixture
+def limiter(redis: Redis) -> RateLimiter:
+    """The default: no global limit."""
+    return RateLimiter(redis, None)
 
 
 def group(number: int) -> ChatLocation:
     return ChatLocation(-1_002_000_000_000 - number)
 
 
-async def count_calls(limits: RateLimiter, first: int, *, goes_first: bool) -> int:
-    """Request a call for each of 40 groups. Count the calls allowed within a second."""
+def now_ms() -> int:
+    return int(time.time() * 1_000)
+
+
+async def count_burst(limiter: RateLimiter, priority: Priority) -> int:
+    """Reserve calls in group 0 until it must wait."""
     count = 0
-    with suppress(TimeoutError):
-        async with asyncio.timeout(0.9):
-            for number in range(first, first + 40):
-                await limits.reserve_call(group(number), goes_first=goes_first)
-                count += 1
+    while await limiter.reserve_call(group(0), priority) is None:
+        count += 1
     return count
 
 
-async def test_group_gets_eight_calls_at_once_and_then_one_every_five_seconds(
-    redis: Redis,
+async def age_calls(redis: Redis, age_ms: int) -> None:
+    """Make the calls of group 0 older."""
+    key = redis_keys.chat_calls(group(0).chat_ref)
+    times_ms = [int(time_ms) - age_ms for time_ms in await redis.lrange(key, 0, -1)]
+    await redis.delete(key)
+    await redis.rpush(key, *times_ms)
+
+
+async def call_greedily(limiter: RateLimiter, redis: Redis, priority: Priority) -> list[int]:
+    """Make 60 calls in group 0, and skip the waits. Return their times, with the skipped waits."""
+    times_ms: list[int] = []
+    skipped_ms = 0
+    while len(times_ms) < 60:
+        if wait := await limiter.reserve_call(group(0), priority):
+            await age_calls(redis, wait.delay_ms)
+            skipped_ms += wait.delay_ms
+            continue
+        async with limiter.calling(group(0), priority):
+            times_ms.append(now_ms() + skipped_ms)
+    return times_ms
+
+
+def find_shortest_span_ms(times_ms: list[int], count: int) -> int:
+    """Return the shortest time that contains ``count`` calls."""
+    pairs = zip(times_ms, times_ms[count - 1 :], strict=False)
+    return min(last_ms - first_ms for first_ms, last_ms in pairs)
+
+
+async def record_responses(redis: Redis, count: int) -> None:
+    """Pretend that ``count`` calls, and no others, have just ended."""
+    await redis.delete(redis_keys.RECENT_CALLS)
+    counts_until_ms = now_ms() + 1_000
+    await redis.zadd(redis_keys.RECENT_CALLS, {str(it): counts_until_ms for it in range(count)})
+
+
+async def refuse(limiter: RateLimiter, numbers: Iterable[int]) -> None:
+    await asyncio.gather(*(limiter.pause_chat(group(number), 1_000) for number in numbers))
+
+
+async def skip_slowdown(redis: Redis, skipped_ms: int) -> None:
+    left_ms = await redis.pttl(redis_keys.SLOWDOWN)
+    await redis.pexpire(redis_keys.SLOWDOWN, left_ms - skipped_ms)
+
+
+# The limits of a chat
+
+
+async def test_group_gets_five_calls_at_once_and_twenty_in_any_minute(
+    limiter: RateLimiter, redis: Redis
 ) -> None:
-    limits = RateLimiter(redis, 10_000)
-    waits_ms = [await limits.reserve_call(group(1), goes_first=True) for _ in range(10)]
-    assert waits_ms[:8] == [0] * 8
-    assert all(0 < wait_ms <= 5_000 for wait_ms in waits_ms[8:])
-    assert rate_limiter._GROUP_CALLS + 60_000 / rate_limiter._GROUP_INTERVAL_MS <= 20
+    times_ms = await call_greedily(limiter, redis, Priority.REVEAL)
+    assert find_shortest_span_ms(times_ms, 5) < 1_000
+    assert find_shortest_span_ms(times_ms, 6) > 1_000
+    assert 60_000 <= find_shortest_span_ms(times_ms, 21) < 61_000
 
 
-async def test_reveal_and_the_next_board_need_not_wait_when_answers_must(redis: Redis) -> None:
-    limits = RateLimiter(redis, 10_000)
-    for _ in range(6):
-        assert await limits.reserve_call(group(1), goes_first=True) == 0
-    assert 500 < await limits.reserve_call(group(1), goes_first=False) <= 5_000
-    for _ in range(2):
-        assert await limits.reserve_call(group(1), goes_first=True) == 0
+async def test_busy_group_gets_eighteen_answers_a_minute_and_one_every_four_seconds(
+    limiter: RateLimiter, redis: Redis
+) -> None:
+    times_ms = await call_greedily(limiter, redis, Priority.ANSWER)
+    assert 60_000 <= find_shortest_span_ms(times_ms, 19) < 61_000
+    assert max(map(int.__sub__, times_ms[1:], times_ms)) < 5_000
 
 
-async def test_board_may_move_when_edits_must_wait(redis: Redis) -> None:
-    limits = RateLimiter(redis, 10_000)
-    for _ in range(5):
-        assert await limits.reserve_call(group(1), goes_first=True) == 0
-    assert await limits.reserve_call(group(1), goes_first=False, is_board_edit=True) > 500
-    assert await limits.reserve_call(group(1), goes_first=False) <= 500
+@pytest.mark.parametrize("priority", [Priority.ANSWER, Priority.REFRESH, Priority.DIGEST])
+async def test_reveal_and_next_board_find_a_call_in_a_group_at_its_limit(
+    limiter: RateLimiter, priority: Priority
+) -> None:
+    await count_burst(limiter, priority)
+    assert await count_burst(limiter, Priority.REVEAL) == 2
 
 
-async def test_answers_are_batched_only_while_many_players_guess(redis: Redis) -> None:
-    limits = RateLimiter(redis, 10_000)
-    waits_ms = [await limits.reserve_call(group(1), goes_first=False) for _ in range(4)]
-    assert waits_ms[:3] == [0] * 3
-    assert 0 < waits_ms[3] <= 500
+async def test_menu_finds_a_call_beside_answers_and_leaves_one_for_a_reveal(
+    limiter: RateLimiter,
+) -> None:
+    await count_burst(limiter, Priority.ANSWER)
+    assert await count_burst(limiter, Priority.MENU) == 1
+    assert await count_burst(limiter, Priority.REVEAL) == 1
 
 
-async def test_private_chat_gets_a_call_a_second(redis: Redis) -> None:
-    limits = RateLimiter(redis, 10_000)
-    private = ChatLocation(1, is_private=True)
-    assert await limits.reserve_call(private, goes_first=False) == 0
-    assert 0 < await limits.reserve_call(private, goes_first=True) <= 1_000
+async def test_private_chat_gets_a_call_a_second_after_the_last_response(
+    limiter: RateLimiter, redis: Redis
+) -> None:
+    assert await limiter.reserve_call(_PRIVATE, Priority.ANSWER) is None
+    async with limiter.calling(_PRIVATE, Priority.ANSWER):
+        await redis.lset(redis_keys.chat_calls(1), 0, str(now_ms() - 5_000))  # a slow call
+    wait = await limiter.reserve_call(_PRIVATE, Priority.REVEAL)
+    assert wait is not None
+    assert wait.is_chat_limit
+    assert wait.delay_ms <= 1_000
 
 
-async def test_call_rejected_for_its_content_does_not_count(redis: Redis) -> None:
-    limits = RateLimiter(redis, 10_000)
-    private = ChatLocation(1, is_private=True)
+async def test_call_rejected_for_its_content_does_not_count(limiter: RateLimiter) -> None:
     for _ in range(3):
-        assert await limits.reserve_call(private, goes_first=False) == 0
-        await limits.refund_call(private)
+        assert await limiter.reserve_call(_PRIVATE, Priority.ANSWER) is None
+        await limiter.refund_call(_PRIVATE)
 
 
-async def test_reveals_go_before_answers_when_many_chats_wait(redis: Redis) -> None:
-    limits = RateLimiter(redis, 28)
-    for number in range(24):
-        await limits.reserve_call(group(number), goes_first=False)
-    answer = asyncio.create_task(limits.reserve_call(group(100), goes_first=False))
-    for number in range(200, 204):
-        await limits.reserve_call(group(number), goes_first=True)
-    assert not answer.done()
-    assert await answer == 0
+async def test_clock_set_back_does_not_delay_chats(redis: Redis) -> None:
+    limiter = RateLimiter(redis, 28)
+    an_hour_later_ms = now_ms() + 3_600_000
+    await redis.rpush(redis_keys.chat_calls(group(0).chat_ref), *[an_hour_later_ms] * 20)
+    await redis.zadd(redis_keys.RECENT_CALLS, {str(it): an_hour_later_ms for it in range(28)})
+    async with asyncio.timeout(TIMEOUT_S):
+        assert await limiter.reserve_call(group(0), Priority.ANSWER) is None
 
 
-async def test_answers_go_before_digests(redis: Redis) -> None:
-    limits = RateLimiter(redis, 28)
-    for number in range(21):
-        await limits.reserve_call(group(number), goes_first=False, can_wait=True)
-    late_news = limits.reserve_call(group(50), goes_first=False, can_wait=True)
-    news = asyncio.create_task(late_news)
-    for number in range(100, 103):
-        await limits.reserve_call(group(number), goes_first=False)
-    assert not news.done()
-    assert await news == 0
+# The limits of all chats
 
 
-async def test_refreshes_leave_calls_for_answers(redis: Redis) -> None:
-    limits = RateLimiter(redis, 28)
-    waits_ms = await asyncio.gather(*(limits.reserve_refresh(group(it)) for it in range(100)))
-    assert waits_ms.count(0) == 21
+async def test_there_is_no_global_limit_by_default(limiter: RateLimiter) -> None:
+    calls = [limiter.reserve_call(group(number), Priority.REFRESH) for number in range(90)]
+    assert await asyncio.gather(*calls) == [None] * 90
+
+
+@pytest.mark.parametrize(
+    ("bound", "priority", "rate"), [(10, Priority.REVEAL, 10), (None, Priority.DIGEST, 20)]
+)
+async def test_processes_share_the_operators_bound_and_the_bulk_limit_despite_varying_latency(
+    redis: Redis, bound: int | None, priority: Priority, rate: int
+) -> None:
+    processes = [RateLimiter(redis, bound), RateLimiter(redis, bound)]
+    received_ms = []
+
+    async def call(number: int) -> None:
+        limiter = processes[number % 2]
+        assert await limiter.reserve_call(group(number), priority) is None
+        async with limiter.calling(group(number), priority):
+            await asyncio.sleep(0.3 if number < rate else 0)  # the network gets faster
+            received_ms.append(now_ms())
+
+    await asyncio.gather(*map(call, range(2 * rate)))
+    assert find_shortest_span_ms(received_ms, rate + 1) >= 1_000
+
+
+async def test_answers_do_not_wait_for_digests(limiter: RateLimiter) -> None:
+    digests = [limiter.reserve_call(group(number), Priority.DIGEST) for number in range(21)]
+    sending = asyncio.gather(*digests)
+    for number in range(100, 130):
+        assert await limiter.reserve_call(group(number), Priority.ANSWER) is None
+    assert not sending.done()
+    sending.cancel()
+    await asyncio.gather(sending, return_exceptions=True)
+
+
+async def test_each_priority_leaves_a_scarce_call_to_the_next_higher_one(redis: Redis) -> None:
+    limiter = RateLimiter(redis, 28)
+    refreshes = [limiter.reserve_call(group(number), Priority.REFRESH) for number in range(40)]
+    assert (await asyncio.gather(*refreshes)).count(None) == 25
+    for priority in (Priority.ANSWER, Priority.MENU, Priority.REVEAL):
+        assert await limiter._try_call(group(100 + priority), priority) is None
+        assert await limiter._try_call(group(200), priority) is not None
 
 
 async def test_refresh_that_has_yielded_for_long_gets_a_call_beside_endless_answers(
     redis: Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    limits = RateLimiter(redis, 28)
-    await asyncio.gather(*(limits.reserve_call(group(it), goes_first=False) for it in range(21)))
-    assert await limits.reserve_refresh(group(100)) > 0
-    monkeypatch.setattr(rate_limiter, "_MAX_YIELD_MS", 0)
-    assert await limits.reserve_refresh(group(100)) == 0
+    limiter = RateLimiter(redis, 28)
+    await record_responses(redis, 25)
+    wait = await limiter.reserve_call(group(0), Priority.REFRESH)
+    assert wait is not None
+    assert not wait.is_chat_limit
+    monkeypatch.setattr(rate_limiter, "_STARVATION_LIMIT_MS", 0)
+    assert await limiter.reserve_call(group(0), Priority.REFRESH) is None
 
 
-async def test_global_rate_limit_holds_despite_varying_latency(
-    redis: Redis,
+# 429s
+
+
+async def test_few_chats_that_are_refused_again_and_again_wait_alone(
+    limiter: RateLimiter, redis: Redis
 ) -> None:
-    processes = [RateLimiter(redis, 28), RateLimiter(redis, 28)]
-    received_at = []
-
-    async def call(number: int) -> None:
-        limits = processes[number % 2]
-        assert await limits.reserve_call(group(number), goes_first=number % 3 == 0) == 0
-        await asyncio.sleep(0.3 if number < 30 else 0)  # the network gets faster
-        received_at.append(time.monotonic())
-        await limits.end_call(group(number))
-
-    await asyncio.gather(*map(call, range(60)))
-    for first, later in zip(received_at, received_at[28:], strict=False):
-        assert later - first >= 1
+    for number in [*range(27)] * 3:
+        await limiter.pause_chat(group(number), _NEVER_MS)
+    assert await read_slowdown(redis) is None
+    assert await limiter.reserve_call(group(0), Priority.REVEAL) is not None
 
 
-async def test_clock_set_back_does_not_delay_chats(redis: Redis) -> None:
-    limits = RateLimiter(redis, 28)
-    an_hour_later_ms = int(time.time() + 3_600) * 1_000
-    await redis.set(f"{{codemojex}}:limits:bucket:{group(1).chat_ref}", an_hour_later_ms, ex=3_600)
-    calls = {str(number): an_hour_later_ms for number in range(28)}
-    await redis.zadd("{codemojex}:limits:recent", calls)
-    assert await limits.reserve_call(group(1), goes_first=True) <= 5_000
-    async with asyncio.timeout(TIMEOUT_S):
-        assert await limits.reserve_call(group(2), goes_first=False) == 0
-
-
-async def test_three_rate_limited_chats_halve_the_global_rate_which_recovers_each_minute(
-    redis: Redis,
+async def test_small_share_of_refused_chats_does_not_slow_down_a_big_bot(
+    limiter: RateLimiter, redis: Redis
 ) -> None:
-    limits = RateLimiter(redis, 28)
-    for number in (1, 1, 2):
-        await limits.pause_chat(group(number), 3_000)
-    assert await count_calls(limits, 100, goes_first=True) == 28
-    await redis.flushall()
-    for number in range(6):  # the last three were in flight
-        await limits.pause_chat(group(number), 3_000)
-    assert 2_000 < await limits.reserve_call(group(1), goes_first=True) <= 3_000
-    assert await count_calls(limits, 200, goes_first=True) == 14
-    left_ms = await redis.pttl("{codemojex}:limits:slowdown")
-    await redis.pexpire("{codemojex}:limits:slowdown", left_ms - 4 * 60_000)
-    await redis.delete("{codemojex}:limits:recent")
-    assert await count_calls(limits, 300, goes_first=True) == 18
+    await record_responses(redis, 300)
+    await refuse(limiter, range(60))
+    assert await read_slowdown(redis) is None
+
+
+async def test_many_refused_chats_slow_all_processes_down_to_what_telegram_accepts(
+    limiter: RateLimiter, redis: Redis
+) -> None:
+    await record_responses(redis, 100)
+    await refuse(limiter, range(50))
+    assert await read_slowdown(redis) == 45
+    other_process = RateLimiter(redis, None)
+    assert await other_process.reserve_call(group(100), Priority.REFRESH) is not None
+
+
+async def test_slowdown_never_goes_below_28_calls_a_second(
+    limiter: RateLimiter, redis: Redis
+) -> None:
+    await refuse(limiter, range(90))
+    assert await read_slowdown(redis) == 28
+
+
+async def test_each_failed_probe_doubles_the_wait_and_full_speed_returns_within_six_minutes(
+    limiter: RateLimiter, redis: Redis
+) -> None:
+    for delay_s in (30, 60, 120, 240, 240):
+        await refuse(limiter, range(56))  # the second half was in flight, and is no failed probe
+        await skip_slowdown(redis, (delay_s - 10) * 1_000)
+        assert await read_slowdown(redis) == 28
+        await skip_slowdown(redis, 30_000)
+        assert await read_slowdown(redis) in range(56, 80)
+    await skip_slowdown(redis, 100_000)
+    assert await read_slowdown(redis) is None
+
+
+async def test_zero_switches_all_limits_off(redis: Redis) -> None:
+    limiter = RateLimiter(redis, 0)
+    await refuse(limiter, range(30))
+    for _ in range(30):
+        assert await limiter.reserve_call(group(0), Priority.DIGEST) is None

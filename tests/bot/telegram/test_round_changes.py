@@ -25,7 +25,7 @@ from tests.bot.telegram.guessing import are_updates_handled, hold_messages, wait
 
 pytestmark = [
     pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True),
-    pytest.mark.usefixtures("large_bucket", "quick_deletions", "quick_resends"),
+    pytest.mark.usefixtures("large_burst", "quick_deletions", "quick_resends"),
 ]
 
 

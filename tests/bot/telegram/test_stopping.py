@@ -25,11 +25,12 @@ async def test_shutdown_leaves_the_remaining_notices_to_the_next_worker(
     for message_id in (1, 2, 3):
         await schedule_notice(services, ChatLocation(group.id, 0), message_id)
     pass_time(60_000)
+    telegram.faults.append(Fault("deleteMessage", delay_ms=600_000))
     stop = asyncio.Event()
     telegram.on_call = lambda _: stop.set()
     async with open_bot(make_settings(telegram)) as bot:
         await MessageRemover(services, TelegramClient(services, bot, 0)).run(stop)
-    assert await services.redis.zcard(redis_keys.DELETIONS) == 2
+    assert await services.redis.zcard(redis_keys.DELETIONS) == 3
 
 
 async def test_worker_exits_when_its_token_is_revoked(

@@ -70,7 +70,7 @@ async def test_game_does_not_stay_in_an_ordinary_chain_of_replies(
     assert (await group.wait_for("The round was stopped")).reply_to is not question
 
 
-@pytest.mark.usefixtures("large_bucket", "bot")
+@pytest.mark.usefixtures("large_burst", "bot")
 async def test_button_of_an_old_reveal_opens_the_round_where_it_was_pressed(
     group: Chat, ana: User
 ) -> None:
@@ -88,7 +88,7 @@ async def test_button_of_an_old_reveal_opens_the_round_where_it_was_pressed(
         await group.wait_for("The round was stopped", number)
 
 
-@pytest.mark.usefixtures("large_bucket", "bot")
+@pytest.mark.usefixtures("large_burst", "bot")
 async def test_asking_for_a_round_under_another_post_gets_a_link_to_it(
     group: Chat, ana: User
 ) -> None:
@@ -103,7 +103,7 @@ async def test_asking_for_a_round_under_another_post_gets_a_link_to_it(
         assert answer.keyboard[0][0]["url"].endswith(f"/{board.id}?thread={post.id}")
 
 
-@pytest.mark.usefixtures("large_bucket", "bot")
+@pytest.mark.usefixtures("large_burst", "bot")
 async def test_links_that_wait_together_each_appear_under_their_own_post(
     redis: Redis, group: Chat, ana: User
 ) -> None:

@@ -14,6 +14,7 @@ from unittest.mock import patch
 
 from redis import Redis
 
+from bot.telegram.rate_limiter import _ChatLimit
 from tests.system.faults.actions import ACTIONS, POLLING_ACTIONS, rest
 from tests.system.faults.calls import Calls, Failure, Fault, Site
 from tests.system.faults.clock import Clock
@@ -23,6 +24,7 @@ from tests.system.faults.state import State, read_state
 _SWEEPS: Final = 4
 """How often the background loops run after an action. After a fault, twice as often is allowed."""
 _HOUR_S: Final = 3_600
+_NO_LIMIT: Final = _ChatLimit(calls=20, window_ms=1, gap_ms=0)
 
 ChooseFaults = Callable[[list[Fault]], list[Fault]]
 
@@ -137,8 +139,8 @@ def open_matrix(redis_url: str, database_url: str, seed: str) -> Iterator[Matrix
             calls.installed(runner.get_loop()),
             patch("random.SystemRandom", lambda: random.Random(0)),
             # The rate limiter makes its calls, but no message waits for it.
-            patch("bot.telegram.rate_limiter._GROUP_INTERVAL_MS", 1),
-            patch("bot.telegram.rate_limiter._PRIVATE_INTERVAL_MS", 1),
+            patch("bot.telegram.rate_limiter._GROUP_LIMIT", _NO_LIMIT),
+            patch("bot.telegram.rate_limiter._PRIVATE_LIMIT", _NO_LIMIT),
         ):
             servers = Servers(redis, redis_url, database_url, clock, calls, start_s)
             yield Matrix(runner, servers, seed)

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from typing import Any
 
 import pytest
 from telegram import Bot, InlineKeyboardButton, InlineKeyboardMarkup, ReplyParameters, WebAppInfo
 from telegram.error import BadRequest, ChatMigrated, Forbidden, NetworkError, RetryAfter, TimedOut
 
-from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
+from testbed.fake_telegram import Chat, FakeTelegram, Fault, GlobalLimit, User
+from testbed.fake_telegram.errors import ApiError
 from tests.testbed.fake_telegram.client import connect
 
 
@@ -233,6 +235,38 @@ async def test_group_allows_20_messages_and_edits_per_minute() -> None:
         with pytest.raises(RetryAfter):
             await bot.send_message(room.id, "one too many")
         assert telegram.problems == ["Room: over 20 calls in 60000 ms"]
+
+
+async def test_slow_mode_refuses_a_second_message_but_no_edit(bot: Bot, room: Chat) -> None:
+    room.slow_mode_s = 60
+    sent = await bot.send_message(room.id, "first")
+    await bot.edit_message_text("edited", room.id, sent.message_id)
+    with pytest.raises(RetryAfter):
+        await bot.send_message(room.id, "second")
+
+
+@pytest.mark.parametrize(
+    ("limit", "waits_s"),
+    [(GlobalLimit.NONE, set()), (GlobalLimit.REFUSE, {1}), (GlobalLimit.BAN, {10})],
+)
+async def test_global_limit_refuses_calls_beyond_30_a_second(
+    telegram: FakeTelegram, ana: User, limit: GlobalLimit, waits_s: set[int]
+) -> None:
+    telegram.limits.global_limit = limit
+    chats = [telegram.supergroup("Room", ana) for _ in range(32)]
+    calls = [telegram.limits.count(chat, is_edit=False) for chat in chats]
+    errors = await asyncio.gather(*calls, return_exceptions=True)
+    assert errors[:30] == [None] * 30
+    refusals = [error for error in errors if isinstance(error, ApiError)]
+    assert {refusal.parameters["retry_after"] for refusal in refusals} == waits_s
+
+
+async def test_global_limit_can_hold_calls_instead(telegram: FakeTelegram, ana: User) -> None:
+    telegram.limits.global_limit = GlobalLimit.HOLD
+    chats = [telegram.supergroup("Room", ana) for _ in range(31)]
+    started_s = time.monotonic()
+    await asyncio.gather(*(telegram.limits.count(chat, is_edit=False) for chat in chats))
+    assert time.monotonic() - started_s > 0.9
 
 
 async def test_injected_faults_fail_calls(telegram: FakeTelegram, bot: Bot, room: Chat) -> None:

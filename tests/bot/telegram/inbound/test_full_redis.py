@@ -13,7 +13,7 @@ from bot.telegram.api import Json
 from bot.telegram.inbound.allow_list import reduce_update
 from bot.telegram.inbound.drafts import Drafts, Edit
 from bot.telegram.inbound.inbox import Inbox
-from bot.telegram.rate_limiter import RateLimiter
+from bot.telegram.rate_limiter import Priority, RateLimiter
 from engine.game.model import Account
 from engine.game.request_id import Press
 from engine.service.core.context import Services
@@ -145,7 +145,7 @@ async def test_deletion_is_not_dropped(
 
 
 async def test_429_is_obeyed(redis: Redis, playing: Room) -> None:
-    limits = RateLimiter(redis, 28)
+    limits = RateLimiter(redis, None)
     async with limit_memory(redis):
         await limits.pause_chat(playing.location, 60_000)
-        assert await limits.reserve_call(playing.location, goes_first=True) > 0
+        assert await limits.reserve_call(playing.location, Priority.REVEAL)

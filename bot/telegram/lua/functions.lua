@@ -1,0 +1,36 @@
+-- Functions shared by the rate limiter's scripts. This file is prepended to each of them.
+-- engine/redis_keys.py describes the keys. All times are in milliseconds, by the server's clock.
+local call = redis.call
+local time = call('TIME')
+local now = time[1] * 1000 + math.floor(time[2] / 1000)
+
+-- A global window is a sorted set of calls, scored by when they stop counting. A call may reach
+-- Telegram at any time before its response, so it counts until a second after the response.
+local COUNTS_AFTER_RESPONSE_MS = 1001 -- `now` is rounded down
+local COUNTS_IN_FLIGHT_MS = 2000 -- a chat that is slow to respond must not hold up the others
+
+-- A slowdown ends with a probe, in which the limit doubles again and again until it is lifted.
+local PROBE_MS = 120000
+local DOUBLING_MS = 20000
+
+local function read_ms_left(key) return math.max(call('PTTL', key), 0) end
+
+-- Returns the calls a second that the slowdown allows now, or nil at full speed.
+local function read_slowdown(slowdown)
+  local rate = call('HGET', slowdown, 'rate')
+  if not rate then return nil end
+  local probed_ms = math.max(PROBE_MS - read_ms_left(slowdown), 0)
+  return math.floor(rate * 2 ^ (probed_ms / DOUBLING_MS))
+end
+
+-- Returns how long a chat must wait for its next call, if it may get `size` calls in `window_ms`.
+-- A call goes at once, unless it would leave too few calls for one every `gap_ms` afterwards.
+local function read_chat_wait(log, pause, size, window_ms, gap_ms)
+  local wait_ms = read_ms_left(pause)
+  for used, called_at in ipairs(call('LRANGE', log, 0, size - 1)) do
+    local age_ms = math.abs(now - called_at) -- the server's clock may have been set back
+    local spare_calls = size - used
+    wait_ms = math.max(wait_ms, window_ms - age_ms - spare_calls * gap_ms)
+  end
+  return wait_ms
+end
