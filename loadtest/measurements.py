@@ -120,6 +120,7 @@ class Measurements:
     Attributes:
         generated: how much of the plan's rate Locust sent in the flood phase.
         missed: Mini App requests that got no response, or were malformed or unauthorized.
+        refused_calls: the messages to which Telegram responded with 429.
         lag_ms: the p95 of how late the simulator's timers fired.
         cpu: this machine's load while the quiet rooms played alone, and beside the flood.
         backlog: the guesses in the lanes when scoring resumed.
@@ -129,6 +130,7 @@ class Measurements:
 
     generated: int = 0
     missed: int = 0
+    refused_calls: int = 0
     lag_ms: float = 0
     ceiling: int | None = None
     backlog: int | None = None

@@ -48,7 +48,7 @@ def test_several_values_run_every_possible_combination() -> None:
     line = "--scenario all --setup up workers --via polling webhook -- --processes 2"
     options = parse_options(line.split())
     names = {plan.name for plan in options.plans}
-    assert len(names) == 46
+    assert len(names) == 50
     assert "miniapp-up-polling" not in names
     assert options.locust_arguments == ["--processes", "2"]
 
