@@ -36,7 +36,7 @@ from testbed.waiting import wait_until
 _SIZE: Final = SIZES["normal"]
 _MEMBERS: Final = 4
 _GROUPS: Final = 12
-"""For each kind of group. Together they stay below Telegram's limit for all chats."""
+"""For each kind of group."""
 _THINKING_S: Final = (6, 18)
 _TALK_S: Final = 15
 _BURIED: Final = 3

@@ -39,6 +39,14 @@ def compare(
     return Figure(what, value, unit, f"{beside} ({round_figure(other)})", value / other, **aim)
 
 
+def compare_with_baseline(what: str, unit: str, values: Sequence[float], aim: str = "") -> Figure:
+    """``values`` has this checkout's value, and then the baseline's if there is one."""
+    ours, *baseline = values
+    if not any(baseline):
+        return Figure(what, ours, unit, aim=aim)
+    return compare(what, unit, [ours], "the baseline", baseline, aim=aim)
+
+
 def round_figure(value: float) -> str:
     """Round to the significant digits."""
     return f"{value:,.0f}" if value >= 100 else f"{value:.2f}"

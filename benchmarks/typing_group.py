@@ -1,0 +1,104 @@
+"""A group that types its guesses, and times them until their scores are in the chat."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import sys
+import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from typing import Final
+
+from benchmarks.crowd import KnownRound, read_known_round
+from benchmarks.processes import open_installation
+from engine.store.database import Database
+from testbed.fake_telegram import FakeTelegram, Message, User
+from testbed.installation import Installation, find_baseline_python
+from testbed.rounds import live_boards
+from testbed.waiting import wait_until
+
+_BOARD_TIMEOUT_MS: Final = 300_000
+
+
+def list_pythons() -> list[str]:
+    """Return this checkout's Python, and that of ``CODEMOJEX_BASELINE`` if it is set."""
+    return list(filter(None, [sys.executable, find_baseline_python()]))
+
+
+@asynccontextmanager
+async def run_up(python: str) -> AsyncIterator[tuple[FakeTelegram, Database]]:
+    """Run ``codemojex up`` with its defaults. Fail if it exceeds a limit that it can know."""
+    with open_installation("SQLite") as installation:
+        installation.python = python
+        database = Database(installation.database_url)
+        async with FakeTelegram() as telegram:
+            await asyncio.to_thread(_start, installation, telegram)
+            yield telegram, database
+            installation.kill("up")  # a shutdown would first send the answers that wait in line
+            await database.close()
+            telegram.assert_clean()
+
+
+def _start(installation: Installation, telegram: FakeTelegram) -> None:
+    installation.configure(telegram.url, telegram.token)
+    installation.start("up")
+
+
+@dataclass(slots=True)
+class Guess:
+    """Times are by the monotonic clock."""
+
+    emoji: str
+    is_right: bool
+    typed_s: float = field(default_factory=time.monotonic)
+    answered_s: float | None = None
+    answered: asyncio.Event = field(default_factory=asyncio.Event)
+
+    @property
+    def wait_s(self) -> float:
+        """The wait so far, if there is no answer yet."""
+        return (self.answered_s or time.monotonic()) - self.typed_s
+
+
+class TypingGroup:
+    def __init__(self, telegram: FakeTelegram, database: Database) -> None:
+        self.chat = telegram.supergroup("Room", telegram.user("Owner"))
+        self.chat.on_text = self._read
+        self.guesses: list[Guess] = []
+        self._database = database
+        self._unanswered: list[Guess] = []
+        self._round: KnownRound | None = None
+
+    async def open_round(self) -> None:
+        command = await self.chat.send(self.chat.owner, "/newgame normal 60")
+
+        def has_board() -> bool:
+            return any(board.id > command.id for board in live_boards(self.chat))
+
+        await wait_until(has_board, "the board is sent", _BOARD_TIMEOUT_MS, poll_ms=250)
+        self._round = await read_known_round(self._database, self.chat)
+
+    async def type_guess(self, player: User, *, is_right: bool = False) -> Guess:
+        round_ = self._round
+        assert round_ is not None
+        codes = round_.secret
+        while codes == round_.secret and not is_right:
+            codes = tuple(random.sample(round_.keyboard, len(codes)))
+        guess = Guess("".join(round_.theme.emoji_of(codes)), is_right)
+        self.guesses.append(guess)
+        self._unanswered.append(guess)
+        await self.chat.send(player, guess.emoji)
+        return guess
+
+    def _read(self, message: Message) -> None:
+        """A message that shows a guess also answers the earlier ones, which may not fit in it."""
+        shown = [index for index, it in enumerate(self._unanswered) if it.emoji in message.text]
+        if not shown:
+            return
+        answered_count = shown[-1] + 1
+        for guess in self._unanswered[:answered_count]:
+            guess.answered_s = time.monotonic()
+            guess.answered.set()
+        del self._unanswered[:answered_count]

@@ -1,0 +1,105 @@
+"""How long the players of one lively group wait for their scores, within Telegram's limit for it.
+
+Each player guesses 5 to 19 seconds after their last score. With ``CODEMOJEX_BASELINE``, that
+checkout plays too.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Iterator
+from dataclasses import dataclass
+from statistics import fmean
+from typing import Final
+
+import uvloop
+
+from benchmarks.figure import Figure, compare_with_baseline
+from benchmarks.typing_group import TypingGroup, list_pythons, run_up
+from testbed.fake_telegram import User
+
+_THINKING_S: Final = (5, 19)
+_GUESSES_PER_ROUND: Final = 12
+_GROUPS: Final = 10
+"""Of each kind. Together they stay below the global limit of version 0.4."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Kind:
+    typists: int
+    has_many_rounds: bool
+    mean_aim: str = ""
+    longest_aim: str = ""
+
+    @property
+    def title(self) -> str:
+        rounds = "round after round" if self.has_many_rounds else "one long round"
+        return f"{self.typists} typists, {rounds}"
+
+
+_KINDS: Final = (
+    _Kind(3, has_many_rounds=False, mean_aim="0.5x", longest_aim="5"),
+    _Kind(4, has_many_rounds=False, mean_aim="0.5x", longest_aim="5"),
+    _Kind(10, has_many_rounds=False, longest_aim="5"),
+    _Kind(4, has_many_rounds=True, mean_aim="1x", longest_aim="1x"),
+    _Kind(10, has_many_rounds=True, mean_aim="1x", longest_aim="1x"),
+)
+
+
+def measure(*, is_quick: bool) -> Iterator[Figure]:
+    duration_s = 60 if is_quick else 240
+    runs = [uvloop.run(_play(python, duration_s)) for python in list_pythons()]
+    for kind in _KINDS:
+        means_s = [fmean(waits_s[kind]) for waits_s in runs]
+        longest_s = [max(waits_s[kind]) for waits_s in runs]
+        yield compare_with_baseline(f"{kind.title}: mean wait", "s", means_s, kind.mean_aim)
+        yield compare_with_baseline(f"{kind.title}: longest wait", "s", longest_s, kind.longest_aim)
+
+
+async def _play(python: str, duration_s: int) -> dict[_Kind, list[float]]:
+    """Return the waits in seconds."""
+    async with run_up(python) as (telegram, database), asyncio.TaskGroup() as tasks:
+        groups = {TypingGroup(telegram, database): kind for kind in _KINDS * _GROUPS}
+        playing = [tasks.create_task(_play_rounds(*pair)) for pair in groups.items()]
+        await asyncio.sleep(duration_s)
+        for task in playing:
+            task.cancel()
+        waits_s: dict[_Kind, list[float]] = {kind: [] for kind in _KINDS}
+        for group, kind in groups.items():
+            waits_s[kind] += [guess.wait_s for guess in group.guesses]
+    return waits_s
+
+
+async def _play_rounds(group: TypingGroup, kind: _Kind) -> None:
+    """Start the next round as soon as the last one is revealed."""
+    players = [group.chat.telegram.user(f"Player {number}") for number in range(kind.typists)]
+    while True:
+        await group.open_round()
+        round_ = _Round(group, kind)
+        async with asyncio.TaskGroup() as tasks:
+            guessing = [tasks.create_task(round_.guess_again_and_again(it)) for it in players]
+            await asyncio.wait(guessing, return_when=asyncio.FIRST_COMPLETED)
+            for task in guessing:
+                task.cancel()
+
+
+class _Round:
+    def __init__(self, group: TypingGroup, kind: _Kind) -> None:
+        self._group = group
+        self._kind = kind
+        self._guess_count = 0
+        self._is_won = False
+
+    async def guess_again_and_again(self, player: User) -> None:
+        """Return once this player has won, and has seen the reveal."""
+        while True:
+            await asyncio.sleep(random.uniform(*_THINKING_S))
+            if self._is_won:
+                continue
+            self._guess_count += 1
+            self._is_won = self._kind.has_many_rounds and self._guess_count == _GUESSES_PER_ROUND
+            guess = await self._group.type_guess(player, is_right=self._is_won)
+            await guess.answered.wait()
+            if guess.is_right:
+                return
