@@ -108,8 +108,9 @@ def render_reveal(
     round_id = _find_round(reveal.content)
     of_round = [message for message in earlier if _find_round(message.content) == round_id]
     useless = [message for message in of_round if _is_counted_answer(message.content)]
+    untimed = [replace(message, received_ms=None) for message in useless]
     method = CallMethod.SEND if is_late else CallMethod.REPLACE_BOARD
-    return Call(method, [reveal, *useless], html, keyboard, reveal.reply_to, Priority.REVEAL)
+    return Call(method, [reveal, *untimed], html, keyboard, reveal.reply_to, Priority.REVEAL)
 
 
 def find_board_messages(

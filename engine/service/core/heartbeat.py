@@ -5,7 +5,7 @@ alerts, the metrics, the console and the operator's commands read the sum of all
 """
 
 import json
-from collections import Counter, defaultdict, deque
+from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import StrEnum, auto
@@ -13,12 +13,15 @@ from typing import Any, Final
 
 from engine import ids, redis_keys
 from engine.lanes import RedisClient, write_even_if_full
-from engine.service.core.metrics import Metrics, RoomLoad
+from engine.service.core.metrics import Metrics, RoomLoad, TimeHistogram
 
 BEAT_S: Final = 5
 _MINUTE_MS: Final = 60_000
 _BEATS_PER_MINUTE: Final = 12
 _REJECTION_MINUTES: Final = 10
+
+_ReportedTimes = dict[str, list[tuple[int, int]]]
+"""Pairs of milliseconds and a count, by ``RoomLoad``."""
 
 
 class ProcessEvent(StrEnum):
@@ -58,7 +61,8 @@ class Record:
         roles: ``bot``, ``worker`` or both. Empty for a command, and once the process has stopped.
         events: when each event stops being recent.
         scored: the guesses of the last minute, by room.
-        guess_times: the same guesses by ``RoomLoad``, as pairs of milliseconds and a count.
+        guess_times: how long those guesses took until their score was saved.
+        answer_times: how long the typed guesses of the last minute took until they were answered.
         rejections: counts by minute since 1970, and then by the label of a ``Rejection``.
         pending_at_telegram: updates that Telegram has not posted yet. None without a webhook.
         webhook_refusal: Telegram's reason for refusing the webhook.
@@ -68,10 +72,30 @@ class Record:
     written_ms: int = 0
     events: dict[str, int] = field(default_factory=dict)
     scored: dict[str, int] = field(default_factory=dict)
-    guess_times: dict[str, list[tuple[int, int]]] = field(default_factory=dict)
+    guess_times: _ReportedTimes = field(default_factory=dict)
+    answer_times: _ReportedTimes = field(default_factory=dict)
     rejections: dict[str, dict[str, int]] = field(default_factory=dict)
     pending_at_telegram: int | None = None
     webhook_refusal: str | None = None
+
+
+class _TimeWindow:
+    """The times that a histogram has recorded in the last minute."""
+
+    def __init__(self, histogram: TimeHistogram) -> None:
+        self._histogram = histogram
+        self._beats = {load: deque[Counter[int]](maxlen=_BEATS_PER_MINUTE) for load in RoomLoad}
+
+    def advance(self) -> _ReportedTimes:
+        """Move the histogram's new times into the window, and return the whole window."""
+        reported: _ReportedTimes = {}
+        for load, new_times in self._histogram.new_times.items():
+            beats = self._beats[load]
+            beats.append(new_times.copy())
+            new_times.clear()
+            times = sum(beats, Counter[int]())
+            reported[load] = list(times.items())
+        return reported
 
 
 class Heartbeat:
@@ -83,9 +107,8 @@ class Heartbeat:
         self._redis = redis
         self._metrics = metrics
         self._scored_by_beat: deque[Counter[str]] = deque(maxlen=_BEATS_PER_MINUTE)
-        self._guess_times_by_beat = {
-            load: deque[Counter[int]](maxlen=_BEATS_PER_MINUTE) for load in RoomLoad
-        }
+        self._guess_times = _TimeWindow(metrics.guess_times)
+        self._answer_times = _TimeWindow(metrics.answer_times)
         self._reported_updates: Counter[str] = Counter()
 
     async def lease_node(self, now_ms: int) -> int:
@@ -116,7 +139,8 @@ class Heartbeat:
         record.written_ms = now_ms
         self._add_events(now_ms)
         self._add_scored()
-        self._add_guess_times()
+        record.guess_times = self._guess_times.advance()
+        record.answer_times = self._answer_times.advance()
         self._add_rejections(now_ms)
         minutes = _REJECTION_MINUTES if record.rejections else 1
         expires_ms = max([now_ms + minutes * _MINUTE_MS, *record.events.values()])
@@ -145,14 +169,6 @@ class Heartbeat:
             scored.update(counts)
         self.record.scored = scored
 
-    def _add_guess_times(self) -> None:
-        for load, new_times in self._metrics.new_guess_times.items():
-            beats = self._guess_times_by_beat[load]
-            beats.append(new_times.copy())
-            new_times.clear()
-            times = sum(beats, Counter[int]())
-            self.record.guess_times[load] = list(times.items())
-
     def _add_rejections(self, now_ms: int) -> None:
         rejections = _keep_recent(self.record.rejections, now_ms)
         for rejection, count in self._metrics.new_rejections.items():
@@ -162,8 +178,8 @@ class Heartbeat:
         self.record.rejections = rejections
 
 
-class GuessTimes(Counter[int]):
-    """Counts guesses by the milliseconds from receiving them to saving their score."""
+class TimeCounts(Counter[int]):
+    """Counts guesses by the milliseconds that they waited."""
 
     @property
     def p95_ms(self) -> int:
@@ -176,6 +192,17 @@ class GuessTimes(Counter[int]):
         return 0
 
 
+class TimesByLoad(dict[str, TimeCounts]):
+    """The sum of the times that processes report, for each ``RoomLoad``."""
+
+    def __init__(self) -> None:
+        super().__init__({load: TimeCounts() for load in RoomLoad})
+
+    def add(self, reported: _ReportedTimes) -> None:
+        for load, times in self.items():
+            times.update(dict(reported.get(load, [])))
+
+
 @dataclass(slots=True)
 class Processes:
     """The sum of all records: running processes by role, and recent events and counts."""
@@ -183,9 +210,8 @@ class Processes:
     roles: Counter[str] = field(default_factory=Counter)
     events: set[str] = field(default_factory=set)
     scored: Counter[str] = field(default_factory=Counter)
-    guess_times: defaultdict[str, GuessTimes] = field(
-        default_factory=lambda: defaultdict(GuessTimes)
-    )
+    guess_times: TimesByLoad = field(default_factory=TimesByLoad)
+    answer_times: TimesByLoad = field(default_factory=TimesByLoad)
     rejections: Counter[str] = field(default_factory=Counter)
     pending_at_telegram: int | None = None
     webhook_refusal: str | None = None
@@ -198,8 +224,8 @@ class Processes:
             return
         self.roles.update(record.roles)
         self.scored.update(record.scored)
-        for load, times in record.guess_times.items():
-            self.guess_times[load].update(dict(times))
+        self.guess_times.add(record.guess_times)
+        self.answer_times.add(record.answer_times)
         if record.roles and record.pending_at_telegram is not None:
             self.pending_at_telegram = record.pending_at_telegram
         if record.roles and record.webhook_refusal is not None:

@@ -27,7 +27,7 @@ async def test_killed_process_stops_counting_before_its_rejections_and_failures_
 async def test_scored_guesses_count_for_twelve_beats(services: Services) -> None:
     for _ in range(15):
         services.metrics.scored_by_room["room"] += 1
-        services.metrics.record_guess_time(RoomLoad.QUIET, 1_234)
+        services.metrics.guess_times.record(RoomLoad.QUIET, 1_234)
         await services.beat()
     processes = await services.read_processes()
     assert processes.scored == {"room": 12}
@@ -35,6 +35,14 @@ async def test_scored_guesses_count_for_twelve_beats(services: Services) -> None
 
 
 async def test_records_of_older_and_newer_versions_are_read(services: Services) -> None:
-    record = {"roles": ["worker"], "written_ms": services.clock.now_ms(), "new_field": 1}
+    record = {
+        "roles": ["worker"],
+        "written_ms": services.clock.now_ms(),
+        "guess_times": {"quiet": [[20, 3]]},
+        "new_field": 1,
+    }
     await services.redis.set(redis_keys.heartbeat(services.ids.node), json.dumps(record))
-    assert (await services.read_processes()).roles == {"worker": 1}
+    processes = await services.read_processes()
+    assert processes.roles == {"worker": 1}
+    assert processes.guess_times == {"quiet": {20: 3}, "backlogged": {}}
+    assert processes.answer_times == {"quiet": {}, "backlogged": {}}

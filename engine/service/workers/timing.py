@@ -1,0 +1,118 @@
+"""Measures how long guesses wait, in quiet and in backlogged rooms.
+
+Both times begin when the bot receives a guess. The guess time ends when its score is saved. The
+answer time ends when Telegram confirms the answer to a typed guess.
+
+A guess counts as backlogged if its own room had a backlog at any time since the guess was received.
+Its answer also does if the chat was held for its own rate limit since then. The wait itself plays
+no part, so a quiet room that starves shows as a slow quiet room. See
+docs/decisions/0023-quiet-rooms-are-timed-separately.md.
+
+Redis errors are only logged here, because timing must never make a job run again.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Final, NamedTuple
+
+from engine import redis_keys, retries
+from engine.batcher import Batcher
+from engine.game.messages import OutgoingMessage
+from engine.game.model import Room
+from engine.ids import ChatId
+from engine.lanes import REDIS_ERRORS, write_even_if_full
+from engine.lanes.server import read_keys
+from engine.service.core.context import Services
+from engine.service.core.errors import describe_error
+from engine.service.core.metrics import RoomLoad
+from engine.service.core.updates import group_of_chat
+
+_CLOCK_SKEW_MS: Final = 1_000
+"""A process dates a guess and a queue dates a backlog, and their clocks differ slightly."""
+_CHAT_LIMIT_TTL_MS: Final = 3_600_000
+"""How long a chat's limit is remembered after its end. The queues keep a backlog's time as long."""
+_READ_BATCH_SIZE: Final = 100
+
+
+class ReceivedGuess(NamedTuple):
+    room: Room
+    received_ms: int
+
+
+async def record_guess_times(services: Services, guesses: Sequence[ReceivedGuess]) -> None:
+    """Time guesses that were just saved, in one round trip."""
+    saved_ms = services.clock.now_ms()
+    rooms = {guess.room.id: guess.room for guess in guesses}
+    with _log_redis_error("guesses_not_timed"):
+        values = await read_keys(services.redis, _list_backlog_keys(services, rooms.values()))
+        ends_ms = {room.id: _find_backlog_end_ms(services, room, values) for room in rooms.values()}
+        for room, received_ms in guesses:
+            load = _classify(received_ms, ends_ms[room.id])
+            services.metrics.guess_times.record(load, saved_ms - received_ms)
+
+
+async def record_chat_limit(services: Services, chat: ChatId, delay_ms: int) -> None:
+    """Tell all processes that a chat waits for its own rate limit for the next ``delay_ms``."""
+    key = redis_keys.chat_limited_until(chat)
+    until_ms = services.clock.now_ms() + delay_ms
+    ttl_ms = delay_ms + _CHAT_LIMIT_TTL_MS
+    with _log_redis_error("chat_limit_not_recorded"):
+        await write_even_if_full(services.redis, "SET", key, until_ms, "PX", ttl_ms)
+
+
+class AnswerTimer:
+    """Records answer times. Concurrent deliveries share one round trip to Redis."""
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._read_backlog_end_ms = Batcher(self._read_backlog_ends_ms, _READ_BATCH_SIZE)
+
+    async def record(
+        self, room: Room, messages: Sequence[OutgoingMessage], confirmed_ms: int
+    ) -> None:
+        """Time the answers to typed guesses among the messages of a confirmed call."""
+        starts_ms = [each.received_ms for each in messages if each.received_ms is not None]
+        if not starts_ms:
+            return
+        with _log_redis_error("answers_not_timed"):
+            backlog_end_ms = await self._read_backlog_end_ms(room)
+            for received_ms in starts_ms:
+                load = _classify(received_ms, backlog_end_ms)
+                self._services.metrics.answer_times.record(load, confirmed_ms - received_ms)
+
+    async def _read_backlog_ends_ms(self, rooms: Sequence[Room]) -> list[int]:
+        """Return until when each room had a backlog, or its chat waited for its own limit."""
+        services = self._services
+        limit_keys = [redis_keys.chat_limited_until(room.chat) for room in rooms]
+        values = await read_keys(services.redis, limit_keys + _list_backlog_keys(services, rooms))
+        ends_ms = []
+        for room, limit_key in zip(rooms, limit_keys, strict=True):
+            limited_until_ms = int(values[limit_key] or 0)
+            ends_ms.append(max(limited_until_ms, _find_backlog_end_ms(services, room, values)))
+        return ends_ms
+
+
+def _list_backlog_keys(services: Services, rooms: Iterable[Room]) -> list[str]:
+    """List the keys that say when rooms last had a backlog of guesses or updates, in µs."""
+    keys = []
+    for room in rooms:
+        keys.append(services.guesses.build_backlog_key(room.id))
+        keys.append(services.updates.build_backlog_key(group_of_chat(room.chat_ref)))
+    return keys
+
+
+def _find_backlog_end_ms(services: Services, room: Room, values: Mapping[str, bytes | None]) -> int:
+    times_us = [int(values[key] or 0) for key in _list_backlog_keys(services, [room])]
+    return max(times_us) // 1000 + _CLOCK_SKEW_MS
+
+
+def _classify(received_ms: int, backlog_end_ms: int) -> RoomLoad:
+    return RoomLoad.BACKLOGGED if received_ms <= backlog_end_ms else RoomLoad.QUIET
+
+
+@contextmanager
+def _log_redis_error(log_event: str) -> Iterator[None]:
+    try:
+        yield
+    except (*REDIS_ERRORS, OSError) as error:
+        retries.log_outage(log_event, error=describe_error(error))

@@ -1,0 +1,11 @@
+"""Remember when the typed guess that a message answers was received."""
+
+import sqlalchemy as sa
+from alembic import op
+
+revision = "0009"
+down_revision = "0008"
+
+
+def upgrade() -> None:
+    op.add_column("outbox", sa.Column("received_ms", sa.BigInteger))

@@ -1,0 +1,152 @@
+"""The time from receiving a typed guess until Telegram confirms its answer."""
+
+from __future__ import annotations
+
+import pytest
+from redis.asyncio import Redis
+from sqlalchemy import text
+
+from engine.service.core.context import Services
+from engine.service.core.heartbeat import read_processes
+from engine.service.core.metrics import RoomLoad
+from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
+from testbed.room import Room, score_all
+from testbed.rounds import open_database, read_round, start_round, tap
+from testbed.waiting import wait_until
+from tests.bot.running import RunBot
+from tests.bot.telegram.guessing import hold_messages, wait_for_scored
+
+pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+
+
+async def count_answers(redis: Redis) -> dict[str, int]:
+    """Count the timed answers by load. A bot reports its last ones when it stops."""
+    processes = await read_processes(redis)
+    return {load: times.total() for load, times in processes.answer_times.items() if times}
+
+
+async def test_slow_response_shows_in_the_quiet_answer_time(
+    telegram: FakeTelegram, run_bot: RunBot, redis: Redis, group: Chat, ana: User
+) -> None:
+    async with run_bot() as bot:
+        _, wrong = await start_round(bot, group, ana)
+        telegram.faults.append(Fault(chat=group, delay_ms=400))
+        await group.send(ana, wrong)
+        await group.wait_for("%👑")
+    processes = await read_processes(redis)
+    assert processes.answer_times[RoomLoad.QUIET].p95_ms >= 400
+
+
+async def test_answer_behind_an_outage_of_telegram_is_quiet(
+    telegram: FakeTelegram, run_bot: RunBot, redis: Redis, group: Chat, ana: User
+) -> None:
+    async with run_bot() as bot:
+        right, _ = await start_round(bot, group, ana)
+        telegram.faults.append(Fault("sendMessage", group, drops=True))
+        await group.send(ana, right)
+        await group.wait_for("cracked it", 2)
+    assert await count_answers(redis) == {"quiet": 1}
+
+
+async def test_answer_behind_the_limit_of_a_private_chat_is_backlogged(
+    telegram: FakeTelegram, run_bot: RunBot, redis: Redis, ana: User
+) -> None:
+    private = telegram.private(ana)
+    async with run_bot() as bot:
+        right, wrong = await start_round(bot, private, ana)
+        await private.send(ana, wrong)
+        await private.wait_for("%👑")
+        await private.send(ana, right)
+        await private.wait_for("cracked it")
+    assert "backlogged" in await count_answers(redis)  # on a busy machine, one may be quiet
+
+
+async def test_answer_is_backlogged_during_a_429_and_quiet_after_it(
+    telegram: FakeTelegram, run_bot: RunBot, redis: Redis, group: Chat, ana: User
+) -> None:
+    async with run_bot(calls_per_second=0) as bot:
+        right, wrong = await start_round(bot, group, ana)
+        telegram.faults.append(Fault(chat=group, retry_after_s=1))
+        await group.send(ana, wrong)
+        await group.wait_for("%👑")
+        await group.send(ana, right)
+        await group.wait_for("cracked it")
+    assert await count_answers(redis) == {"backlogged": 1, "quiet": 1}
+
+
+async def test_guess_in_a_chat_that_another_process_holds_is_backlogged(
+    telegram: FakeTelegram, run_bot: RunBot, redis: Redis, group: Chat, ana: User
+) -> None:
+    async with run_bot(calls_per_second=0) as bot:
+        right, _ = await start_round(bot, group, ana)
+        telegram.faults.append(Fault("sendMessage", group, retry_after_s=600))
+        await group.send(ana, "/rules")
+        await wait_until(lambda: not telegram.faults, "the chat is held")
+    telegram.limits.refuse(group.id, retry_after_s=0)  # a reveal doesn't wait for the hold
+    async with run_bot(calls_per_second=0):
+        await group.send(ana, right)
+        await group.wait_for("cracked it")
+    assert await count_answers(redis) == {"backlogged": 1}
+
+
+async def test_answers_to_a_backlog_of_guesses_are_backlogged(
+    telegram: FakeTelegram, run_bot: RunBot, redis: Redis, services: Services, group: Chat
+) -> None:
+    room = Room(services, group.id)
+    await room.post("/newgame")
+    guess = await room.wrong()
+    for _ in range(50):
+        await room.post(guess)
+    await score_all(services)
+    async with run_bot(calls_per_second=0):
+        await wait_until(lambda: telegram.calls["sendMessage", 200], "the guesses are answered")
+    assert await count_answers(redis) == {"backlogged": 50}
+
+
+async def test_winning_guess_is_timed_but_not_the_answers_that_its_reveal_drops(
+    run_bot: RunBot, redis: Redis, group: Chat, ana: User
+) -> None:
+    async with run_bot(calls_per_second=0) as bot:
+        right, wrong = await start_round(bot, group, ana)
+        async with hold_messages(redis):
+            await group.send(ana, wrong)
+            await group.send(ana, right)
+            await wait_for_scored(bot, 2)
+        await group.wait_for("cracked it")
+    assert await count_answers(redis) == {"quiet": 1}
+
+
+async def test_answer_to_a_tapped_guess_is_not_timed(
+    run_bot: RunBot, redis: Redis, group: Chat, ana: User
+) -> None:
+    async with run_bot() as bot:
+        await start_round(bot, group, ana)
+        round_ = await read_round(bot, group)
+        await tap(group, ana, *round_.theme.emoji_of(round_.secret), "Guess")
+        await group.wait_for("cracked it")
+    assert await count_answers(redis) == {}
+
+
+async def test_unconfirmed_answer_is_not_timed(
+    telegram: FakeTelegram, run_bot: RunBot, redis: Redis, group: Chat, ana: User
+) -> None:
+    async with run_bot() as bot:
+        _, wrong = await start_round(bot, group, ana)
+        telegram.faults.append(Fault(chat=group, times=2, drops=True))  # an edit is repeated once
+        await group.send(ana, wrong)
+        await group.wait_for("%👑")
+    assert await count_answers(redis) == {}
+
+
+async def test_answer_that_version_0_4_wrote_is_delivered_and_not_timed(
+    run_bot: RunBot, redis: Redis, group: Chat, ana: User
+) -> None:
+    async with run_bot() as bot:
+        _, wrong = await start_round(bot, group, ana)
+        async with hold_messages(redis), open_database(bot) as database:
+            await group.send(ana, wrong)
+            await wait_for_scored(bot, 1)
+            async with database.transaction() as sql:
+                await sql.execute(text("UPDATE outbox SET received_ms = NULL"))
+        await group.wait_for("%👑")
+    assert await count_answers(redis) == {}
