@@ -39,7 +39,10 @@ class _Backlog(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class _Sample:
-    """``backlogs`` has the groups of both guesses and updates, whose IDs differ in their brand."""
+    """``backlogs`` has the groups of both guesses and updates, whose IDs differ in their brand.
+
+    The percentiles are those of the answer time.
+    """
 
     taken_s: float
     scored: Counter[str]
@@ -68,8 +71,8 @@ class Trends:
         sample = _Sample(
             time.monotonic(),
             processes.scored,
-            quiet_p95_ms=processes.guess_times[RoomLoad.QUIET].p95_ms,
-            backlogged_p95_ms=processes.guess_times[RoomLoad.BACKLOGGED].p95_ms,
+            quiet_p95_ms=processes.answer_times[RoomLoad.QUIET].p95_ms,
+            backlogged_p95_ms=processes.answer_times[RoomLoad.BACKLOGGED].p95_ms,
         )
         if await self._has_jobs():
             sample = await self._add_queues(sample)
