@@ -31,6 +31,9 @@ QUIET_TITLES: Final = ("Friday Friends", "Familia 🌻", "Шахматный к�
 NAMES: Final = list(product(("Ana", "Ben", "Mira", "Theo", "Noor", "Luis"), ascii_uppercase))
 CONSOLE: Final = f"http://127.0.0.1:{PORT}/console/"
 FLOOD_PER_S: Final = 120
+QUIET_PAUSE_S: Final = 8
+"""Slow enough that a group stays within its own rate limit."""
+ROUND_TRIP_MS: Final = 100
 WATCHED_S: Final = 62
 
 
@@ -45,10 +48,10 @@ async def open_chat(
 
 
 async def keep_guessing(
-    guess: Callable[[], Awaitable[object]], per_s: int, stop: asyncio.Event
+    guess: Callable[[], Awaitable[object]], count: int, pause_s: int, stop: asyncio.Event
 ) -> None:
-    while not await is_set_within(stop, random.uniform(0.5, 1.5)):
-        for _ in range(per_s):
+    while not await is_set_within(stop, pause_s * random.uniform(0.5, 1.5)):
+        for _ in range(count):
             await guess()
 
 
@@ -61,6 +64,7 @@ async def lower_ceiling(page: Page, title: str) -> None:
 async def photograph(installation: Installation) -> None:
     stop = asyncio.Event()
     async with FakeTelegram() as telegram, open_browser() as browser, asyncio.TaskGroup() as tasks:
+        telegram.round_trip_ms = ROUND_TRIP_MS
         listen = f"127.0.0.1:{PORT}"
         installation.configure(telegram.url, telegram.token, CODEMOJEX_LISTEN=listen)
         await asyncio.to_thread(installation.start, "up")
@@ -71,7 +75,7 @@ async def photograph(installation: Installation) -> None:
         start = partial(open_chat, telegram, bot)
         for title in QUIET_TITLES:
             guess = await start(title, 4)
-            tasks.create_task(keep_guessing(guess, 1, stop))
+            tasks.create_task(keep_guessing(guess, 1, QUIET_PAUSE_S, stop))
         flood = await start("Emoji Masters", 150)
         context = await browser.new_context(viewport={"width": 1280, "height": 640})
         overview = await context.new_page()
@@ -81,7 +85,7 @@ async def photograph(installation: Installation) -> None:
         await lower_ceiling(room, "Emoji Masters")
         await overview.goto(CONSOLE)
         await asyncio.sleep(WATCHED_S / 3)
-        tasks.create_task(keep_guessing(flood, FLOOD_PER_S, stop))
+        tasks.create_task(keep_guessing(flood, FLOOD_PER_S, 1, stop))
         await asyncio.sleep(WATCHED_S * 2 / 3)
         await overview.screenshot(path=SCREENS / "console.png", full_page=True)
         await room.screenshot(path=SCREENS / "console-room.png", full_page=True)
