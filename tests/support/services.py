@@ -5,8 +5,10 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Sequence
 
+from bot.telegram.rate_limiter import RateLimiter
 from engine import redis_keys
 from engine.game.messages import Message, OutgoingMessage
+from engine.game.model import ChatLocation
 from engine.ids import UPDATE
 from engine.lanes import NO_CAP, Job, Lanes, RedisClient, Submission
 from engine.service.core.context import Services
@@ -59,3 +61,10 @@ async def age_jobs(services: Services, queue: str, seconds: int) -> None:
     """Advance the clock of a queue, such as ``cm.updates``, so that its jobs are older."""
     now_us = await Lanes(services.redis, queue, job_kind=UPDATE).inspector.now_us()
     await services.redis.hset(f"emq:{{{queue}}}:state", "clock", now_us + seconds * 1_000_000)
+
+
+async def slow_down(services: Services) -> None:
+    """Report a 429 in so many chats that the bot slows down to 28 calls a second."""
+    limiter = RateLimiter(services.redis, None)
+    for number in range(28):
+        await limiter.pause_chat(ChatLocation(-1 - number), 1_000)
