@@ -25,14 +25,16 @@ from bot.runtime.queues import GUESS_QUEUE
 from bot.runtime.valkey import EmbeddedValkey, end_with_this_process
 from bot.settings import Settings, load_env_file, load_settings
 from bot.terminal.browser import open_browser
-from bot.web.server import listen, serve
+from bot.web.server import serve
 from demo.guess_queue import GuessQueue
 from demo.page import Demo
 from demo.signals import handle_first_signal, ignore_signals
 from testbed.fake_telegram import FakeTelegram
 from testbed.fifo import replace_queues
+from testbed.ports import reserve_port
 
 _PORT: Final = 8000
+_CONSOLE_PORT: Final = 8001
 _ROOT: Final = Path(__file__).parents[1]
 _INHERITED: Final = re.compile(r"PATH|HOME|LANG|TMPDIR|LC_.*")
 """Only these variables reach the bot, so that it never sees a real token or server."""
@@ -92,20 +94,12 @@ async def race(*jobs: Coroutine[object, None, None]) -> None:
     done.pop().result()
 
 
-def find_free_address(port: int = 0) -> str:
-    """Return a loopback address with this port, or with another one if it is in use."""
-    try:
-        with listen(f"127.0.0.1:{port}") as listener:
-            return f"127.0.0.1:{listener.getsockname()[1]}"
-    except ProgramError:
-        return find_free_address()
-
-
 async def run_alone(home: Path, valkey: EmbeddedValkey) -> None:
     async with FakeTelegram(is_unlimited=True) as telegram:
         # Any site can post to this port. The token also signs the links to the console.
         telegram.token = f"{telegram.bot.id}:{secrets.token_urlsafe(26)}"
-        console_address = find_free_address(8001)
+        page_address = f"127.0.0.1:{reserve_port(_PORT)}"
+        console_address = f"127.0.0.1:{reserve_port(_CONSOLE_PORT)}"
         bot_settings = {
             "TELEGRAM_TOKEN": telegram.token,
             "REDIS_URL": valkey.url,
@@ -119,7 +113,7 @@ async def run_alone(home: Path, valkey: EmbeddedValkey) -> None:
         )
         async with run_up(home, bot_settings) as bot:
             await race(
-                serve_page(settings.for_up(), telegram, find_free_address(_PORT), console_address),
+                serve_page(settings.for_up(), telegram, page_address, console_address),
                 watch_bot(bot),
                 startup.watch_server(valkey, asyncio.Event()),
             )
@@ -131,7 +125,7 @@ async def run_in_compose() -> None:
     settings = load_settings()
     async with FakeTelegram(8081, host=everywhere, is_unlimited=True) as telegram:
         telegram.token = settings.token
-        await serve_page(settings, telegram, f"{everywhere}:{_PORT}", "127.0.0.1:8001")
+        await serve_page(settings, telegram, f"{everywhere}:{_PORT}", f"127.0.0.1:{_CONSOLE_PORT}")
 
 
 async def serve_page(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -14,12 +13,12 @@ from pathlib import Path
 from typing import Final, Self
 
 from bot.runtime.valkey import EmbeddedValkey
+from testbed.ports import reserve_port
 from testbed.servers.postgres import PostgresServer
 
-PORT: Final = 10_000 + os.getpid() % 20_000
-"""Varies between runs and stays below the ephemeral port range."""
+PORT: Final = reserve_port()
 SECOND_BOT: Final = "bot 2"
-SECOND_PORT: Final = PORT + 1_000
+SECOND_PORT: Final = reserve_port()
 _START_S: Final = 60
 
 
@@ -154,6 +153,5 @@ def find_baseline_python() -> str | None:
 
 def choose_webhook_settings() -> dict[str, str]:
     """Return the settings of a bot that gets its updates at a free port."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
+    address = f"127.0.0.1:{reserve_port()}"
     return {"CODEMOJEX_LISTEN": address, "CODEMOJEX_PUBLIC_URL": f"http://{address}"}

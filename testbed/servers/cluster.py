@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-import random
 import signal
-import socket
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -16,9 +14,8 @@ from redis import Redis
 from redis.crc import key_slot
 
 from bot.runtime.valkey import EmbeddedValkey
+from testbed.ports import reserve_port
 
-_PORTS: Final = range(20_000, 32_000)
-"""Below the ephemeral ports, which another test could get before the server has started."""
 _SLOTS: Final = 16_384
 _PRIMARIES: Final = 3
 _READY_S: Final = 30
@@ -105,7 +102,8 @@ class Cluster:
         """Start a node, and introduce it to the earlier nodes. The first three get the slots."""
         earlier = list(self._nodes)
         number = len(earlier)
-        port, bus_port = find_free_ports(2)
+        port = reserve_port()
+        bus_port = reserve_port()
         options = _OPTIONS | {"port": str(port), "cluster-port": str(bus_port)}
         node = EmbeddedValkey(self._data_dir / str(port), options=options)
         self._nodes[port] = stack.enter_context(node)
@@ -140,12 +138,3 @@ class Cluster:
         while not all(map(is_ready, self._nodes)):
             assert time.monotonic() < deadline_s, f"the cluster was not ready within {_READY_S} s"
             time.sleep(0.05)
-
-
-def find_free_ports(count: int) -> list[int]:
-    ports: set[int] = set()
-    while len(ports) < count:
-        port = random.SystemRandom().choice(_PORTS)
-        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
-            ports.add(port)
-    return list(ports)

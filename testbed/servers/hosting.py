@@ -13,7 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from testbed.servers.cluster import find_free_ports
+from testbed.ports import reserve_port
 from testbed.servers.postgres import PostgresServer, drop_privileges
 from testbed.servers.tools import provide_hosting_program, require
 
@@ -73,7 +73,7 @@ def create_certificate() -> Iterator[Certificate]:
 @contextmanager
 def run_pgbouncer(postgres: PostgresServer, mode: str, certificate: Certificate) -> Iterator[int]:
     """Yield the port of a pooler that requires TLS, and accepts any password."""
-    (port,) = find_free_ports(1)
+    port = reserve_port()
     config = _PGBOUNCER.format(
         socket_dir=postgres.socket_path.parent, port=port, mode=mode, certificate=certificate
     )
@@ -86,7 +86,7 @@ def run_pgbouncer(postgres: PostgresServer, mode: str, certificate: Certificate)
 @contextmanager
 def run_nginx(location: str) -> Iterator[int]:
     """Yield the port of a server with this ``location`` block."""
-    (port,) = find_free_ports(1)
+    port = reserve_port()
     with run_nginx_site(f"server {{ listen 127.0.0.1:{port}; {location} }}", port):
         yield port
 
@@ -121,7 +121,7 @@ def run_caddy(caddyfile: str, port: int) -> Iterator[Path]:
 @contextmanager
 def run_microsocks(user: str, password: str) -> Iterator[int]:
     """Yield the port of a SOCKS5 proxy."""
-    (port,) = find_free_ports(1)
+    port = reserve_port()
     arguments = ["-i", "127.0.0.1", "-p", str(port), "-u", user, "-P", password]
     with _create_home() as home, _run("microsocks", arguments, home, port):
         yield port

@@ -17,7 +17,7 @@ from redis import Redis
 from redis.exceptions import ConnectionError as RedisConnectionError
 
 from bot.runtime.valkey import EmbeddedValkey
-from testbed.servers.cluster import find_free_ports
+from testbed.ports import reserve_port
 from testbed.waiting import wait_until
 
 PASSWORD: Final = "s3cret@/nodes"  # noqa: S105 - for servers on loopback
@@ -69,7 +69,7 @@ async def run_sentinels(data_dir: Path) -> AsyncIterator[Sentinels]:
     with contextlib.ExitStack() as stack:
         nodes = {}
         for _ in range(3):
-            (port,) = find_free_ports(1)
+            port = reserve_port()
             node = EmbeddedValkey(data_dir / str(port), options=_NODE_OPTIONS | {"port": str(port)})
             nodes[port] = stack.enter_context(node)
             stack.callback(_send_signal, node, signal.SIGKILL)
@@ -81,7 +81,8 @@ async def run_sentinels(data_dir: Path) -> AsyncIterator[Sentinels]:
 
         binary = _execute(primary, PASSWORD, "INFO")["executable"]
         sentinels = {}
-        for port in find_free_ports(3):
+        for _ in range(3):
+            port = reserve_port()
             config = data_dir / f"sentinel-{port}.conf"
             config.write_text(_SENTINEL_CONFIG.format(port=port, primary=primary))
             command = [binary, config, "--sentinel", "--logfile", config.with_suffix(".log")]

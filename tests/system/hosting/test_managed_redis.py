@@ -18,8 +18,8 @@ from bot.settings import load_settings
 from engine import redis_keys
 from engine.service.workers.maintenance import Maintenance
 from testbed.fake_telegram import Chat, User
+from testbed.ports import reserve_port
 from testbed.rounds import start_round
-from testbed.servers.cluster import find_free_ports
 from testbed.servers.hosting import Certificate
 from tests.bot.running import RunBot
 
@@ -48,7 +48,7 @@ async def redis_url(add_user: AddUser) -> str:
 
 @pytest.fixture(scope="module")
 def tls_url(tmp_path_factory: pytest.TempPathFactory, certificate: Certificate) -> Iterator[str]:
-    (port,) = find_free_ports(1)
+    port = reserve_port()
     options = {
         "bind": "127.0.0.1",
         "tls-port": str(port),

@@ -11,7 +11,7 @@ from bot.errors import ProgramError
 from bot.settings import load_settings
 from engine import redis_keys
 from testbed.http_client import open_http
-from testbed.servers.cluster import find_free_ports
+from testbed.ports import reserve_port
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot
 
@@ -43,7 +43,7 @@ async def test_new_process_is_ready_while_the_old_one_still_polls(
     run_bot: RunBot, redis: Redis, redis_url: str
 ) -> None:
     await redis.set(redis_keys.POLLING_LOCK, "the old process")
-    (port,) = find_free_ports(1)
+    port = reserve_port()
 
     async def is_ready() -> bool:
         try:

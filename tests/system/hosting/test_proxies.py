@@ -15,8 +15,8 @@ from bot.settings import load_settings
 from bot.telegram.api import NotSentError, open_bot
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.http_client import open_http
+from testbed.ports import reserve_port
 from testbed.rounds import start_round
-from testbed.servers.cluster import find_free_ports
 from testbed.servers.hosting import (
     Certificate,
     run_caddy,
@@ -73,7 +73,8 @@ async def send_credentials_to_stopped_bot(url: str, log: Path) -> None:
 async def test_shipped_caddyfile_logs_failed_requests_without_credentials(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    port, bot_port = find_free_ports(2)
+    port = reserve_port()
+    bot_port = reserve_port()
     url = f"http://127.0.0.1:{port}"
     monkeypatch.setenv("CODEMOJEX_PUBLIC_URL", url)
     caddyfile = (ROOT / "deploy/Caddyfile").read_text().replace(":8080", f":{bot_port}")
@@ -87,7 +88,8 @@ async def test_shipped_caddyfile_logs_failed_requests_without_credentials(
 async def test_documented_nginx_site_logs_failed_requests_without_credentials(
     certificate: Certificate,
 ) -> None:
-    port, bot_port = find_free_ports(2)
+    port = reserve_port()
+    bot_port = reserve_port()
     blocks = (ROOT / "docs/deployment.md").read_text().split("```")
     (site,) = [block for block in blocks if "proxy_pass" in block]
     local_values = {
@@ -112,7 +114,7 @@ async def test_webhook_and_event_stream_work_below_a_path_of_nginx(
     run_bot: RunBot, telegram: FakeTelegram, group: Chat, ana: User, upstream_path: str
 ) -> None:
     telegram.has_mini_app = True
-    (bot_port,) = find_free_ports(1)
+    bot_port = reserve_port()
     listen = f"127.0.0.1:{bot_port}"
     # With compression, nginx holds back a buffered stream even on loopback.
     rules = f"gzip on; gzip_types *; proxy_pass http://{listen}{upstream_path};"

@@ -21,7 +21,7 @@ from bot.telegram.inbound import polling
 from bot.telegram.inbound.webhook import Webhook
 from engine.service.core.context import Services
 from testbed.fake_telegram import Chat, FakeTelegram
-from testbed.servers.cluster import find_free_ports
+from testbed.ports import reserve_port
 from testbed.waiting import wait_until
 from tests.bot.cli.program import run
 from tests.bot.running import RunBot, build_poller, build_webhook, make_settings
@@ -44,7 +44,7 @@ async def other_program(telegram: FakeTelegram) -> AsyncIterator[Bot]:
 def choose_settings(route: str) -> dict[str, Any]:
     if route == "polling":
         return {}
-    (port,) = find_free_ports(1)
+    port = reserve_port()
     return {"listen": f"127.0.0.1:{port}", "public_url": f"http://127.0.0.1:{port}"}
 
 
