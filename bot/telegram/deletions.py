@@ -28,7 +28,7 @@ _OLD_BOARD_MS: Final = 10_000
 _RETRY_MS: Final = 60_000
 _CHECK_S: Final = 1
 _BATCH_SIZE: Final = 50
-_MAX_CALLS: Final = 50
+_MAX_CONCURRENT_CHATS: Final = 50
 _CLAIM_DUE: Final = """#!lua flags=allow-oom
 -- Returns the deletions that are due, and postpones them in case the caller fails.
 local deletions_key = KEYS[1]
@@ -79,7 +79,7 @@ class MessageRemover:
         self._bot = client.bot
         self._rate_limiter = client.rate_limiter
         self._claim_due = services.redis.register_script(_CLAIM_DUE)
-        self._slots = asyncio.Semaphore(_MAX_CALLS)
+        self._slots = asyncio.Semaphore(_MAX_CONCURRENT_CHATS)
         self._tasks = BackgroundTasks()
 
     async def run(self, stop: asyncio.Event) -> None:

@@ -1,4 +1,4 @@
-"""Remember when the typed guess that a message answers was received."""
+"""Store with each answer when the bot received its typed guess."""
 
 import sqlalchemy as sa
 from alembic import op

@@ -194,7 +194,7 @@ class Chat:
         topics: the forum's topics. Remove an entry to delete the topic.
         closed_topics: topics where only admins can post; 0 is General.
         lets_members_write: whether members who are not admins can post.
-        slow_mode_s: the time between two messages of the bot, unless it is an admin.
+        slow_mode_s: the minimum time between the bot's messages, unless it is an admin.
         messages: by message ID.
         sent: every text that the bot sent or edited, in order.
         on_text: called with each message that the bot sends or edits.

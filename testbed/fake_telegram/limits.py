@@ -39,7 +39,7 @@ class GlobalLimit(Enum):
 
 
 class RateLimits:
-    """Enforces rate limits, and records each violation of a limit that the bot can know.
+    """Enforces rate limits, and records violations of a chat's limit or of a ``retry_after``.
 
     Args:
         problems: receives one line per violation.

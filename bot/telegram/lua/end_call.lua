@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- Lets a reserved call count from its response, the latest time at which Telegram can have got it.
+-- Moves a reserved call to the time of its response. Telegram may have received it as late as that.
 --
 -- Reply: nil
 local log = KEYS[1]
@@ -12,7 +12,7 @@ call('LPUSH', log, now)
 call('PEXPIRE', log, window_ms)
 for _, window in ipairs(windows) do
   call('ZREM', window, chat)
-  -- The chat's next call needs another name, and may end in the same millisecond.
+  -- Add the microseconds to the name, so that the chat's next call doesn't overwrite this entry.
   call('ZADD', window, now + COUNTS_AFTER_RESPONSE_MS, chat .. ' ' .. time[1] .. '.' .. time[2])
   call('PEXPIRE', window, COUNTS_IN_FLIGHT_MS)
 end

@@ -7,9 +7,9 @@ local now = time[1] * 1000 + math.floor(time[2] / 1000)
 -- A global window is a sorted set of calls, scored by when they stop counting. A call may reach
 -- Telegram at any time before its response, so it counts until a second after the response.
 local COUNTS_AFTER_RESPONSE_MS = 1001 -- `now` is rounded down
-local COUNTS_IN_FLIGHT_MS = 2000 -- a chat that is slow to respond must not hold up the others
+local COUNTS_IN_FLIGHT_MS = 2000 -- at most, so that a call that hangs doesn't delay other chats
 
--- A slowdown ends with a probe, in which the limit doubles again and again until it is lifted.
+-- The last PROBE_MS of a slowdown are a probe, in which the limit doubles every DOUBLING_MS.
 local PROBE_MS = 120000
 local DOUBLING_MS = 20000
 
@@ -24,7 +24,8 @@ local function read_slowdown(slowdown)
 end
 
 -- Returns how long a chat must wait for its next call, if it may get `size` calls in `window_ms`.
--- A call goes at once, unless it would leave too few calls for one every `gap_ms` afterwards.
+-- `log` lists the times of its calls, and `pause` exists after a 429. A burst is cut short, so that
+-- the chat can still make a call every `gap_ms` until older calls leave the window.
 local function read_chat_wait(log, pause, size, window_ms, gap_ms)
   local wait_ms = read_ms_left(pause)
   for used, called_at in ipairs(call('LRANGE', log, 0, size - 1)) do

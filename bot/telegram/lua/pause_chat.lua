@@ -1,11 +1,11 @@
 #!lua flags=allow-oom
 -- Pauses a chat after a 429, and slows down all chats if Telegram refuses many of them.
 --
--- A 429 doesn't say which limit was reached. We suspect a global limit once the chats refused in
--- ten seconds outnumber the calls accepted in one second, which is a tenth of the traffic. A chat
--- counts once, however often it is refused, so a few groups in slow mode can never cause this.
+-- A 429 doesn't say which limit was reached. We assume a global limit when Telegram refuses about a
+-- tenth of the traffic: as many chats in ten seconds as it accepts calls in one second. Each chat
+-- counts only once, so a few groups in slow mode can never cause a slowdown.
 --
--- Reply: the new calls a second if they were lowered, and otherwise nil
+-- Reply: the new rate in calls a second, or nil if the rate was not lowered
 local pause = KEYS[1]
 local refused_chats = KEYS[2]
 local slowdown = KEYS[3]
@@ -56,5 +56,5 @@ if rate >= max_rate then return nil end
 local delay_ms = choose_delay_ms()
 call('HSET', slowdown, 'rate', rate, 'delay_ms', delay_ms)
 call('PEXPIRE', slowdown, delay_ms + PROBE_MS)
-call('DEL', refused_chats) -- they are no evidence against the new rate
+call('DEL', refused_chats) -- these refusals say nothing about the new rate
 if rate < old_rate then return rate end

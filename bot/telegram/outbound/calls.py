@@ -194,7 +194,7 @@ def plan_board(method: CallMethod, room: Room, messages: Sequence[OutgoingMessag
     priority = Priority.ANSWER
     if method is CallMethod.REPLACE_BOARD and not is_silent:
         priority = Priority.REVEAL
-    # In a forum, a refresh that yields would hold up the answers in other topics.
+    # A forum is exempt: its postponed refresh would delay the answers in its other topics.
     if method is CallMethod.EDIT_BOARD and not has_typed_guess(messages) and not room.has_topics:
         priority = Priority.REFRESH
     return Call(method, messages, html="", priority=priority, is_board=True, is_silent=is_silent)

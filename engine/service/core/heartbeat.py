@@ -21,7 +21,7 @@ _BEATS_PER_MINUTE: Final = 12
 _REJECTION_MINUTES: Final = 10
 
 _ReportedTimes = dict[str, list[tuple[int, int]]]
-"""Pairs of milliseconds and a count, by ``RoomLoad``."""
+"""For each ``RoomLoad``, pairs of a time in milliseconds and how many guesses took that long."""
 
 
 class ProcessEvent(StrEnum):

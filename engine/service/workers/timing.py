@@ -1,11 +1,11 @@
 """Measures how long guesses wait, in quiet and in backlogged rooms.
 
-Both times begin when the bot receives a guess. The guess time ends when its score is saved. The
+Two times begin when the bot receives a guess. The guess time ends when its score is saved. The
 answer time ends when Telegram confirms the answer to a typed guess.
 
 A guess counts as backlogged if its own room had a backlog at any time since the guess was received.
-Its answer also does if the chat was held for its own rate limit since then. The wait itself plays
-no part, so a quiet room that starves shows as a slow quiet room. See
+An answer also counts as backlogged if its chat waited for its own rate limit in that time. The
+length of the wait doesn't matter, so a quiet room that starves shows as a slow quiet room. See
 docs/decisions/0023-quiet-rooms-are-timed-separately.md.
 
 Redis errors are only logged here, because timing must never make a job run again.
@@ -30,7 +30,7 @@ from engine.service.core.updates import group_of_chat
 _CLOCK_SKEW_MS: Final = 1_000
 """A process dates a guess and a queue dates a backlog, and their clocks differ slightly."""
 _CHAT_LIMIT_TTL_MS: Final = 3_600_000
-"""How long a chat's limit is remembered after its end. The queues keep a backlog's time as long."""
+"""How long the end of a chat's wait is remembered. The queues remember a backlog for as long."""
 _READ_BATCH_SIZE: Final = 100
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Iterable
+from itertools import pairwise
 
 import pytest
 from redis.asyncio import Redis
@@ -102,7 +103,7 @@ async def test_busy_group_gets_eighteen_answers_a_minute_and_one_every_four_seco
 ) -> None:
     times_ms = await call_greedily(limiter, redis, Priority.ANSWER)
     assert 60_000 <= find_shortest_span_ms(times_ms, 19) < 61_000
-    assert max(map(int.__sub__, times_ms[1:], times_ms)) < 5_000
+    assert max(later - earlier for earlier, later in pairwise(times_ms)) < 5_000
 
 
 @pytest.mark.parametrize("priority", [Priority.ANSWER, Priority.REFRESH, Priority.DIGEST])
@@ -195,7 +196,7 @@ async def test_each_priority_leaves_a_scarce_call_to_the_next_higher_one(redis: 
         assert await limiter._try_call(group(200), priority) is not None
 
 
-async def test_refresh_that_has_yielded_for_long_gets_a_call_beside_endless_answers(
+async def test_starving_refresh_gets_the_priority_of_an_answer(
     redis: Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     limiter = RateLimiter(redis, 28)
@@ -210,7 +211,7 @@ async def test_refresh_that_has_yielded_for_long_gets_a_call_beside_endless_answ
 # 429s
 
 
-async def test_few_chats_that_are_refused_again_and_again_wait_alone(
+async def test_repeated_429s_in_a_few_chats_cause_no_slowdown(
     limiter: RateLimiter, redis: Redis
 ) -> None:
     for number in [*range(27)] * 3:
@@ -248,7 +249,7 @@ async def test_each_failed_probe_doubles_the_wait_and_full_speed_returns_within_
     limiter: RateLimiter, redis: Redis
 ) -> None:
     for delay_s in (30, 60, 120, 240, 240):
-        await refuse(limiter, range(56))  # the second half was in flight, and is no failed probe
+        await refuse(limiter, range(56))  # the last 28 were in flight, so no probe has failed
         await skip_slowdown(redis, (delay_s - 10) * 1_000)
         assert await read_slowdown(redis) == 28
         await skip_slowdown(redis, 30_000)
