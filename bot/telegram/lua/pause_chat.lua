@@ -11,7 +11,7 @@ local refused_chats = KEYS[2]
 local slowdown = KEYS[3]
 local all_calls = KEYS[4]
 local chat = ARGV[1]
-local retry_after_ms = ARGV[2]
+local retry_after_ms = tonumber(ARGV[2])
 local max_rate = tonumber(ARGV[3]) or math.huge -- the operator's bound
 local EVIDENCE_MS = 10000
 local MIN_REFUSED_CHATS = 28
@@ -43,7 +43,7 @@ local function choose_delay_ms()
   return delay_ms
 end
 
-call('SET', pause, '', 'PX', retry_after_ms)
+call('SET', pause, '', 'PX', math.max(retry_after_ms, read_ms_left(pause)))
 local refused_count = count_refused_chats()
 local accepted_count = count_accepted_calls()
 if refused_count < math.max(accepted_count, MIN_REFUSED_CHATS) then return nil end

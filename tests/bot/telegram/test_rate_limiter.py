@@ -14,7 +14,7 @@ from bot.telegram import rate_limiter
 from bot.telegram.rate_limiter import Priority, RateLimiter, read_slowdown
 from engine import redis_keys
 from engine.game.model import ChatLocation
-from testbed.waiting import TIMEOUT_S
+from testbed.waiting import TIMEOUT_S, wait_until
 
 _PRIVATE = ChatLocation(1, is_private=True)
 _NEVER_MS = 600_000
@@ -196,6 +196,27 @@ async def test_each_priority_leaves_a_scarce_call_to_the_next_higher_one(redis: 
         assert await limiter._try_call(group(200), priority) is not None
 
 
+async def test_call_passes_the_line_only_if_calls_are_left_for_the_whole_line(
+    limiter: RateLimiter, redis: Redis
+) -> None:
+    waiting = []
+
+    async def join_line(used_calls: int) -> None:
+        await record_responses(redis, used_calls)
+        call = limiter.reserve_call(group(100 + used_calls), Priority.ANSWER)
+        waiting.append(asyncio.create_task(call))
+        lengths = limiter._line_lengths
+        await wait_until(lambda: lengths.total() == len(waiting), "the call waits in line")
+
+    await refuse(limiter, range(28))
+    async with asyncio.timeout(TIMEOUT_S), limiter._lines[Priority.ANSWER]:  # the line stands still
+        await join_line(used_calls=26)
+        await join_line(used_calls=25)
+        await redis.delete(redis_keys.SLOWDOWN)
+        assert await limiter.reserve_call(group(100), Priority.ANSWER) is None
+    assert await asyncio.gather(*waiting) == [None, None]
+
+
 async def test_starving_refresh_gets_the_priority_of_an_answer(
     redis: Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -218,6 +239,12 @@ async def test_repeated_429s_in_a_few_chats_cause_no_slowdown(
         await limiter.pause_chat(group(number), _NEVER_MS)
     assert await read_slowdown(redis) is None
     assert await limiter.reserve_call(group(0), Priority.REVEAL) is not None
+
+
+async def test_shorter_retry_after_does_not_end_a_longer_one(limiter: RateLimiter) -> None:
+    await limiter.pause_chat(group(0), _NEVER_MS)
+    await limiter.pause_chat(group(0), 1_000)  # a deletion was in flight beside the message
+    assert await limiter.read_chat_wait_ms(group(0), Priority.REVEAL) > 1_000
 
 
 async def test_small_share_of_refused_chats_does_not_slow_down_a_big_bot(
