@@ -18,10 +18,9 @@ from typing import Final
 import uvloop
 
 from benchmarks.figure import Figure, compare_with_baseline
-from benchmarks.typing_group import TypingGroup, list_pythons, run_up
+from benchmarks.typing_group import INTERVAL_S, TypingGroup, list_pythons, run_up
 from testbed.fake_telegram import FakeTelegram, GlobalLimit
 
-_INTERVAL_S: Final = 10
 _SLOW_MODE_S: Final = 10
 _SLOW_MODE_GUESSES: Final = 3
 """Per interval, so that the board must move more often than slow mode allows."""
@@ -106,7 +105,7 @@ async def _play(python: str, plan: _Plan) -> _Run:
         await _open_rounds([*groups, *slow_groups, *winners])
         telegram.limits.global_limit = plan.limit
         telegram.calls.clear()
-        playing = [asyncio.create_task(_type_steadily(group)) for group in groups]
+        playing = [asyncio.create_task(group.type_steadily()) for group in groups]
         playing += [asyncio.create_task(_type_in_slow_mode(group)) for group in slow_groups]
         playing += [asyncio.create_task(_win(group, plan.duration_s)) for group in winners]
         await asyncio.sleep(plan.duration_s)
@@ -120,12 +119,12 @@ async def _recover() -> float:
         groups = [TypingGroup(telegram, database) for _ in range(500)]
         await _open_rounds(groups)
         telegram.limits.global_limit = GlobalLimit.REFUSE
-        playing = [asyncio.create_task(_type_steadily(group)) for group in groups]
+        playing = [asyncio.create_task(group.type_steadily()) for group in groups]
         await asyncio.sleep(260)
         telegram.limits.global_limit = GlobalLimit.NONE
         lifted_s = time.monotonic()
         while time.monotonic() - lifted_s < _MAX_RECOVERY_S:
-            await asyncio.sleep(_INTERVAL_S)
+            await asyncio.sleep(INTERVAL_S)
             if median(group.guesses[-1].wait_s for group in groups) < 0.25:
                 break
         await _cancel(playing)
@@ -143,25 +142,18 @@ async def _cancel(tasks: Sequence[asyncio.Task[None]]) -> None:
     await asyncio.wait(tasks)
 
 
-async def _type_steadily(group: TypingGroup) -> None:
-    await asyncio.sleep(random.uniform(0, _INTERVAL_S))
-    while True:
-        await group.type_guess(group.chat.owner)
-        await asyncio.sleep(_INTERVAL_S)
-
-
 async def _type_in_slow_mode(group: TypingGroup) -> None:
     """All of these groups type at the same moment."""
     group.chat.slow_mode_s = _SLOW_MODE_S
     while True:
         await group.type_guess(group.chat.owner)
-        await asyncio.sleep(_INTERVAL_S / _SLOW_MODE_GUESSES)
+        await asyncio.sleep(INTERVAL_S / _SLOW_MODE_GUESSES)
 
 
 async def _win(group: TypingGroup, duration_s: int) -> None:
     """Win at a random moment, which may be while the last answer is being sent."""
-    typing = asyncio.create_task(_type_steadily(group))
-    await asyncio.sleep(random.uniform(_INTERVAL_S, duration_s - _INTERVAL_S))
+    typing = asyncio.create_task(group.type_steadily())
+    await asyncio.sleep(random.uniform(INTERVAL_S, duration_s - INTERVAL_S))
     await _cancel([typing])
     await group.type_guess(group.chat.owner, is_right=True)
 

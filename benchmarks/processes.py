@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
+import os
+import sys
 import tempfile
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
 import psutil
 
+from testbed.fake_telegram import FakeTelegram
 from testbed.installation import Installation
 
 PROCESSES: Final = {"SQLite": ("up",), "PostgreSQL": ("bot", "worker")}
@@ -29,6 +33,18 @@ def open_installation(
         if database == "SQLite":
             installation.database_url = f"sqlite:///{home}/codemojex.sqlite"
         yield installation
+
+
+@asynccontextmanager
+async def run_plain_bot(telegram: FakeTelegram, home: Path) -> AsyncIterator[None]:
+    environment = os.environ | {"TELEGRAM_API": telegram.url, "TELEGRAM_TOKEN": telegram.token}
+    command = (sys.executable, "-m", "benchmarks.plain_bot")
+    bot = await asyncio.create_subprocess_exec(*command, cwd=home, env=environment)
+    try:
+        yield
+    finally:
+        bot.kill()
+        await bot.wait()
 
 
 def find_pids(installation: Installation) -> dict[str, int]:

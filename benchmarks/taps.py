@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import gc
 import itertools
-import os
 import random
 import sys
 import tempfile
@@ -28,6 +27,7 @@ import uvloop
 
 from benchmarks.crowd import PLAYERS_PER_GROUP, PRESS_INTERVAL_S, PRESSES_PER_GUESS, offer
 from benchmarks.figure import Figure, compare
+from benchmarks.processes import run_plain_bot
 from testbed.fake_telegram import Chat, FakeTelegram, Message
 from testbed.installation import Installation, find_baseline_python
 from testbed.rounds import list_keys, live_boards
@@ -61,10 +61,10 @@ class _Run:
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
-    bots: dict[str, RunBot] = {_OURS: partial(_run_up, sys.executable), _PLAIN: _run_plain_bot}
+    bots: dict[str, RunBot] = {_OURS: partial(_run_up, sys.executable), _PLAIN: run_plain_bot}
     if baseline_python := find_baseline_python():
         bots[_BASELINE] = partial(_run_up, baseline_python)
-    flood_rate = _OVERLOAD * uvloop.run(_play(_run_plain_bot, _CALIBRATION_RATE)).presses_per_s
+    flood_rate = _OVERLOAD * uvloop.run(_play(run_plain_bot, _CALIBRATION_RATE)).presses_per_s
     yield Figure("presses offered in the flood", flood_rate, "/s")
     presses_per_s = defaultdict(list)
     quiet_ms = defaultdict(list)
@@ -93,18 +93,6 @@ async def _run_up(python: str, telegram: FakeTelegram, home: Path) -> AsyncItera
             yield
         finally:
             installation.kill("up")
-
-
-@asynccontextmanager
-async def _run_plain_bot(telegram: FakeTelegram, home: Path) -> AsyncIterator[None]:
-    environment = os.environ | {"TELEGRAM_API": telegram.url, "TELEGRAM_TOKEN": telegram.token}
-    command = (sys.executable, "-m", "benchmarks.plain_bot")
-    bot = await asyncio.create_subprocess_exec(*command, cwd=home, env=environment)
-    try:
-        yield
-    finally:
-        bot.kill()
-        await bot.wait()
 
 
 async def _play(run_bot: RunBot, flood_rate: float) -> _Run:

@@ -11,14 +11,17 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Final
 
-from benchmarks.crowd import KnownRound, read_known_round
+from benchmarks.crowd import read_known_round
 from benchmarks.processes import open_installation
 from engine.store.database import Database
 from testbed.fake_telegram import FakeTelegram, Message, User
 from testbed.installation import Installation, find_baseline_python
-from testbed.rounds import live_boards
+from testbed.rounds import list_keys, live_boards
 from testbed.waiting import wait_until
 
+INTERVAL_S: Final = 10
+_KEYS: Final = 12
+_PLACES: Final = 5
 _BOARD_TIMEOUT_MS: Final = 300_000
 
 
@@ -63,34 +66,44 @@ class Guess:
 
 
 class TypingGroup:
-    def __init__(self, telegram: FakeTelegram, database: Database) -> None:
+    """``database`` tells the code. Without one, a guess may be right by chance."""
+
+    def __init__(self, telegram: FakeTelegram, database: Database | None = None) -> None:
         self.chat = telegram.supergroup("Room", telegram.user("Owner"))
         self.chat.on_text = self._read
         self.guesses: list[Guess] = []
         self._database = database
         self._unanswered: list[Guess] = []
-        self._round: KnownRound | None = None
+        self._keys: list[str] = []
+        self._code = ""
 
     async def open_round(self) -> None:
         command = await self.chat.send(self.chat.owner, "/newgame normal 60")
 
-        def has_board() -> bool:
-            return any(board.id > command.id for board in live_boards(self.chat))
+        def find_boards() -> list[Message]:
+            return [board for board in live_boards(self.chat) if board.id > command.id]
 
-        await wait_until(has_board, "the board is sent", _BOARD_TIMEOUT_MS, poll_ms=250)
-        self._round = await read_known_round(self._database, self.chat)
+        boards = await wait_until(find_boards, "the board is sent", _BOARD_TIMEOUT_MS, poll_ms=250)
+        self._keys = list_keys(boards[-1])[:_KEYS]
+        if self._database is not None:
+            round_ = await read_known_round(self._database, self.chat)
+            self._code = "".join(round_.theme.emoji_of(round_.secret))
 
     async def type_guess(self, player: User, *, is_right: bool = False) -> Guess:
-        round_ = self._round
-        assert round_ is not None
-        codes = round_.secret
-        while codes == round_.secret and not is_right:
-            codes = tuple(random.sample(round_.keyboard, len(codes)))
-        guess = Guess("".join(round_.theme.emoji_of(codes)), is_right)
+        emoji = self._code
+        while emoji == self._code and not is_right:
+            emoji = "".join(random.sample(self._keys, _PLACES))
+        guess = Guess(emoji, is_right)
         self.guesses.append(guess)
         self._unanswered.append(guess)
         await self.chat.send(player, guess.emoji)
         return guess
+
+    async def type_steadily(self) -> None:
+        await asyncio.sleep(random.uniform(0, INTERVAL_S))
+        while True:
+            await self.type_guess(self.chat.owner)
+            await asyncio.sleep(INTERVAL_S)
 
     def _read(self, message: Message) -> None:
         """A message that shows a guess also answers the earlier ones, which may not fit in it."""
