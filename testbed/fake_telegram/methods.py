@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from testbed.fake_telegram.chats import Chat, Message, SentText, unix_ms
 from testbed.fake_telegram.errors import ApiError, bad_request
+from testbed.fake_telegram.faults import Fault
 from testbed.fake_telegram.text import Json, MarkupError, parse_html, utf16_length
 from testbed.fake_telegram.webhook import Webhook
 
@@ -48,11 +49,15 @@ _DELETABLE_MS: Final = 48 * 3_600_000
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """A call as the bot sent it. ``response`` is None for a call in a webhook response."""
+    """A call as the bot sent it, and the injected fault that affected it, if any.
+
+    ``response`` is None for a call in a webhook response.
+    """
 
     method: str
     parameters: Json
     response: Json | None
+    fault: Fault | None = None
 
 
 class Methods:

@@ -85,7 +85,8 @@ class Server:
                 f"the fake failed at {path} {content}: {traceback.format_exc()}"
             )
         self._telegram.calls[method, status] += 1
-        self._telegram.on_call(Call(method, content, answer))
+        injected = None if fault is _NO_FAULT else fault
+        self._telegram.on_call(Call(method, content, answer, injected))
         body = fault.body or to_json(answer).encode()
         kind = "text/html" if fault.body else "application/json"
         head = f"HTTP/1.1 {status} -\r\nContent-Type: {kind}\r\nContent-Length: {len(body)}\r\n"

@@ -137,7 +137,8 @@ class Table:
             return  # it is never retried: later calls answer other presses
         timed_calls = self._calls[case.telegram]
         calls = [(at, it) for at, it in timed_calls if fault.matches(it.method, it.parameters)]
-        (failed_s, failed), *later = calls
+        failed_index = [call.fault for _, call in calls].index(fault)
+        (failed_s, failed), *later = calls[failed_index:]
         # The backoff of a starting process begins at 50 ms.
         min_wait_s = 0.9 if fault.retry_after_s or fault.chat is not None else 0.04
         for called_s, call in later:
