@@ -255,6 +255,15 @@ async def test_small_share_of_refused_chats_does_not_slow_down_a_big_bot(
     assert await read_slowdown(redis) is None
 
 
+async def test_chats_refused_over_ten_seconds_ago_do_not_slow_the_bot_down(
+    limiter: RateLimiter, redis: Redis
+) -> None:
+    refused_ms = now_ms() - 11_000
+    await redis.zadd(redis_keys.REFUSED_CHATS, {str(it): refused_ms for it in range(90)})
+    await refuse(limiter, [0])
+    assert await read_slowdown(redis) is None
+
+
 async def test_many_refused_chats_slow_all_processes_down_to_what_telegram_accepts(
     limiter: RateLimiter, redis: Redis
 ) -> None:
@@ -270,6 +279,28 @@ async def test_slowdown_never_goes_below_28_calls_a_second(
 ) -> None:
     await refuse(limiter, range(90))
     assert await read_slowdown(redis) == 28
+
+
+async def test_refused_chats_never_raise_the_rate(limiter: RateLimiter, redis: Redis) -> None:
+    await refuse(limiter, range(28))
+    await record_responses(redis, 100)
+    await refuse(limiter, range(50))
+    assert await read_slowdown(redis) == 28
+
+
+async def test_no_slowdown_is_reported_if_the_operators_bound_is_as_low(redis: Redis) -> None:
+    await refuse(RateLimiter(redis, 28), range(90))
+    assert await read_slowdown(redis) is None
+
+
+async def test_one_more_refused_chat_does_not_prolong_a_slowdown(
+    limiter: RateLimiter, redis: Redis
+) -> None:
+    await refuse(limiter, range(28))
+    await skip_slowdown(redis, 20_000)
+    await refuse(limiter, [28])
+    await skip_slowdown(redis, 30_000)
+    assert await read_slowdown(redis) in range(56, 80)
 
 
 async def test_each_failed_probe_doubles_the_wait_and_full_speed_returns_within_six_minutes(
