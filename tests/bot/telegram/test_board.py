@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from functools import partial
 from itertools import permutations
 from typing import Any
@@ -246,3 +247,22 @@ async def test_private_chat_keeps_its_answers_and_its_board(
     await private.send(ana, wrong[-1])
     assert not (await private.wait_for(wrong[-1])).keyboard
     assert live_boards(private) == [board]
+
+
+async def test_refresh_leaves_a_groups_last_calls_to_the_reveal_and_the_next_board(
+    bot: Settings, redis: Redis, group: Chat, ana: User
+) -> None:
+    right, _ = await start_round(bot, group, ana)
+    round_ = await read_round(bot, group)
+    wrong = reversed(round_.theme.emoji_of(round_.secret))
+    await redis.rpush(redis_keys.chat_calls(group.id), *[int(time.time() * 1_000)] * 17)
+    await tap(group, ana, *wrong, "Guess")
+
+    async def is_refresh_tried() -> bool:
+        return len(group.sent) > 1 or bool(await redis.exists("emq:{cm.notify}:held"))
+
+    await wait_until(is_refresh_tried, "the refresh is sent or postponed")
+    assert len(group.sent) == 1, "the first board was the 18th call of this minute"
+    await group.send(ana, right)
+    await group.wait_for("cracked it!")
+    await start_round(bot, group, ana)
