@@ -100,10 +100,12 @@ class TypingGroup:
         return guess
 
     async def type_steadily(self) -> None:
-        await asyncio.sleep(random.uniform(0, INTERVAL_S))
+        """Keep to a fixed schedule, so that a stall doesn't bunch the groups together for good."""
+        due_s = time.monotonic() + random.uniform(0, INTERVAL_S)
         while True:
+            await asyncio.sleep(due_s - time.monotonic())
             await self.type_guess(self.chat.owner)
-            await asyncio.sleep(INTERVAL_S)
+            due_s += INTERVAL_S
 
     def _read(self, message: Message) -> None:
         """A message that shows a guess also answers the earlier ones, which may not fit in it."""
