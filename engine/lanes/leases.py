@@ -45,6 +45,11 @@ class Batch:
     def remove_first(self, count: int) -> None:
         self.jobs = self.jobs[count:]
 
+    def take_jobs(self) -> list[Job]:
+        jobs = self.jobs
+        self.jobs = []
+        return jobs
+
 
 class _UnsentJobs:
     """Jobs whose completion or release has not reached the queue. The next claim sends them."""
@@ -117,8 +122,7 @@ class Leases:
             yield
         finally:
             self._held.remove(batch)
-            self._releases.jobs += batch.jobs
-            batch.jobs = []
+            self._releases.jobs += batch.take_jobs()
             if self._releases.jobs:
                 async with _best_effort():
                     await self.send_releases()
@@ -167,7 +171,7 @@ class Leases:
         with self._releases.sending() as jobs:
             await self._lanes.release(jobs)
 
-    async def close(self) -> None:
+    async def flush(self) -> None:
         """Try once more to settle the unsent jobs. Otherwise they run after their leases expire."""
         async with _best_effort():
             await self.send_completions()

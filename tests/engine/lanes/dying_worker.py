@@ -13,14 +13,12 @@ from engine.lanes import Job, Lanes, Worker, WorkerOptions
 async def main(url: str) -> None:
     async with Redis.from_url(url) as redis:
 
-        async def handle(jobs: list[Job]) -> None:
+        async def handle(job: Job) -> None:
             await asyncio.sleep(0.002)
-            await redis.sadd("done", *(job.id for job in jobs))
+            await redis.sadd("done", job.id)
 
         lanes = Lanes(redis, "cm", job_kind="JOB", ceiling=4, max_attempts=None)
-        await Worker(lanes, handle, WorkerOptions(batch=5, concurrency=3, lease_ms=300)).run(
-            asyncio.Event()
-        )
+        await Worker(lanes, handle, WorkerOptions(lease_ms=300)).run(asyncio.Event())
 
 
 if __name__ == "__main__":

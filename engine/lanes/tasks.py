@@ -1,0 +1,95 @@
+"""The tasks of one worker, and the slots that they occupy."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+from engine.lanes.leases import Batch, Scope
+
+
+class BatchTasks:
+    """Moves the jobs of a claim into tasks. The ``start`` methods return the new tasks.
+
+    Attributes:
+        running: the running tasks, and any that crashed, so that `Worker.run` raises their error.
+    """
+
+    def __init__(self, process: Callable[[Batch], Awaitable[None]], slot_count: int) -> None:
+        self._process = process
+        self._slot_count = slot_count
+        self._in_slots: set[Batch] = set()
+        self._by_group: dict[str, Batch] = {}
+        self._has_ended = asyncio.Event()
+        self.running: set[asyncio.Task[None]] = set()
+        self.crashed = asyncio.Event()
+
+    @property
+    def free_slots(self) -> int:
+        return self._slot_count - len(self._in_slots)
+
+    def has_slot(self, batch: Batch) -> bool:
+        return batch in self._in_slots
+
+    async def wait_for_slot(self) -> None:
+        while not self.free_slots:
+            self._has_ended.clear()
+            await self._has_ended.wait()
+
+    def start_jobs(self, claimed: Batch) -> list[asyncio.Task[None]]:
+        """Run each job in a slot of its own."""
+        batches = [Batch([job], claimed.renewed_at, Scope.JOB) for job in claimed.take_jobs()]
+        return self._start_in_slots(batches)
+
+    def start_groups(self, claimed: Batch) -> list[asyncio.Task[None]]:
+        """Run each group in a slot of its own."""
+        return self._start_in_slots(self._split_by_group(claimed))
+
+    def start_batch(self, claimed: Batch) -> list[asyncio.Task[None]]:
+        """Run all jobs in one slot. The jobs of an isolated group wait behind its earlier jobs."""
+        mixed = Batch([], claimed.renewed_at)
+        for job in claimed.take_jobs():
+            batch = self._by_group.get(job.group, mixed)
+            batch.jobs.append(job)
+        if not mixed.jobs:
+            return []
+        return self._start_in_slots([mixed])
+
+    def isolate_groups(self, failed: Batch) -> None:
+        """Run each group in a task of its own, outside the slots."""
+        for batch in self._split_by_group(failed):
+            self._start(batch)
+
+    def _split_by_group(self, mixed: Batch) -> list[Batch]:
+        """Append each job to the batch of its group. Return the batches that have no task yet."""
+        new_batches = []
+        for job in mixed.take_jobs():
+            if job.group not in self._by_group:
+                self._by_group[job.group] = Batch([], mixed.renewed_at, Scope.GROUP)
+                new_batches.append(self._by_group[job.group])
+            self._by_group[job.group].jobs.append(job)
+        return new_batches
+
+    def _start_in_slots(self, batches: list[Batch]) -> list[asyncio.Task[None]]:
+        self._in_slots.update(batches)
+        return list(map(self._start, batches))
+
+    def _start(self, batch: Batch) -> asyncio.Task[None]:
+        task = asyncio.create_task(self._run(batch))
+        self.running.add(task)
+        task.add_done_callback(self._reap)
+        return task
+
+    async def _run(self, batch: Batch) -> None:
+        group = batch.jobs[0].group
+        try:
+            await self._process(batch)
+        finally:
+            if self._by_group.get(group) is batch:
+                del self._by_group[group]
+            self._in_slots.discard(batch)
+            self._has_ended.set()
+
+    def _reap(self, task: asyncio.Task[None]) -> None:
+        if task.cancelled() or task.exception() is None:
+            self.running.discard(task)
+        else:
+            self.crashed.set()
