@@ -1,92 +1,184 @@
-"""Producers and workers of the lanes and of dramatiq.
+"""Runs one scenario of the drain benchmark: ``python -m benchmarks.queues QUEUE SCENARIO URL``.
 
-``python -m benchmarks.queues NAME URL JOBS BATCH`` is a worker that runs JOBS jobs, and prints how
-many it ran per second. The lanes take BATCH jobs a claim. As ``exclusive``, they pass the
-handler one group a call. That is one job, because a claim visits each of its groups once.
+Each queue runs one job a call, and 32 at once. We switch off what the others do beyond the lanes:
+dramatiq's middleware, and saq's results, timeouts and upkeep. It prints a `Result` as JSON.
 """
 
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
+import os
 import sys
 import time
-from typing import Any, Final
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from typing import Any, Final, NamedTuple, Protocol
 
 import dramatiq
+import saq
 import uvloop
 from dramatiq.brokers.redis import RedisBroker
 from redis.asyncio import Redis
+from saq.queue.redis import RedisQueue
 
 from engine.ids import JOB, ROOM, encode
-from engine.lanes import Job, Lanes, Submission, Worker, WorkerOptions
+from engine.lanes import Job, Lanes, Submission, Worker
+from testbed.waiting import wait_until
 
-GROUPS: Final = 10_000
-_PAYLOAD: Final = "1" * 16
-# The fastest setting for each queue.
-_CONCURRENCY: Final = 4
-_THREADS: Final = 16
+_CONCURRENCY: Final = 32
+_HANG_MS: Final = 600_000
 
 
-def make_job(number: int, groups: int = GROUPS) -> Submission:
-    return Submission(ROOM + encode(number % groups), JOB + encode(number), _PAYLOAD.encode())
+class Work(NamedTuple):
+    tenant: int
+    duration_ms: int
 
 
-def send(name: str, url: str, jobs: int) -> None:
-    if name != "dramatiq":
-        uvloop.run(_send_to_lanes(url, jobs))
-        return
-    actor = _declare_actor(url, [])
-    for _ in range(jobs):
-        actor.send(_PAYLOAD)
+@dataclass(frozen=True, slots=True)
+class Scenario:
+    """``late`` jobs belong to other tenants, and are sent once the ``backlog`` has begun to run."""
+
+    backlog: Sequence[Work]
+    late: Sequence[Work] = ()
+    ceiling: int = 8
+    timeout_ms: int = 60_000
 
 
-async def _send_to_lanes(url: str, jobs: int) -> None:
-    async with Redis.from_url(url) as redis:
-        await Lanes(redis, "bench", job_kind=JOB).enqueue_many(map(make_job, range(jobs)))
+SCENARIOS: Final = {
+    "empty": Scenario([Work(tenant, 0) for tenant in range(1_000)] * 10),
+    "import": Scenario([Work(0, 20)] * 3_000, [Work(1, 20), Work(2, 20)] * 20, ceiling=30),
+    "hang": Scenario(
+        [Work(0, _HANG_MS)] * 100, [Work(tenant, 0) for tenant in range(1, 21)], timeout_ms=2_000
+    ),
+}
 
 
-async def _work_off_lanes(url: str, jobs: int, options: WorkerOptions) -> None:
-    stop = asyncio.Event()
-    handled: list[bytes] = []
+@dataclass(frozen=True, slots=True)
+class Result:
+    """``late_ms`` counts from sending the late jobs until the last of ``late_count`` was done."""
 
-    async def handle(claimed: list[Job]) -> None:
-        handled.extend(job.payload for job in claimed)
-        if len(handled) >= jobs:
-            stop.set()
-
-    async with Redis.from_url(url) as redis:
-        lanes = Lanes(redis, "bench", job_kind=JOB, ceiling=1 if options.is_exclusive else 8)
-        await Worker(lanes, handle, options).run(stop)
+    jobs_per_s: float
+    late_ms: float
+    late_count: int
 
 
-def _declare_actor(url: str, handled: list[str]) -> Any:
-    broker = RedisBroker(url=url, middleware=[])  # type: ignore[no-untyped-call] # it has no annotations
+class _Handler:
+    def __init__(self) -> None:
+        self.started_s = 0.0
+        self.done: list[tuple[int, float]] = []
+        """The tenant of each finished job, and when it finished."""
 
-    def work(payload: str) -> None:
-        handled.append(payload)
+    async def run(self, tenant: int, duration_ms: int) -> None:
+        self.started_s = self.started_s or time.monotonic()
+        if duration_ms:
+            await asyncio.sleep(duration_ms / 1000)
+        self.done.append((tenant, time.monotonic()))
 
-    return dramatiq.actor(broker=broker, actor_name="work")(work)
+    def run_in_thread(self, tenant: int, duration_ms: int) -> None:
+        self.started_s = self.started_s or time.monotonic()
+        if duration_ms:
+            time.sleep(duration_ms / 1000)
+        self.done.append((tenant, time.monotonic()))
 
 
-def _work_off_dramatiq(url: str, jobs: int) -> None:
-    handled: list[str] = []
-    worker = dramatiq.Worker(_declare_actor(url, handled).broker, worker_threads=_THREADS)
-    worker.start()
-    while len(handled) < jobs:
-        time.sleep(0.001)
+class _Queue(Protocol):
+    async def send(self, jobs: Sequence[Work]) -> None: ...
+
+    async def work(self) -> None: ...
 
 
-def main(name: str, url: str, jobs: int, batch: int) -> None:
-    began_s = time.monotonic()
-    if name == "lanes":
-        uvloop.run(_work_off_lanes(url, jobs, WorkerOptions(batch, _CONCURRENCY)))
-    elif name == "exclusive":
-        uvloop.run(_work_off_lanes(url, jobs, WorkerOptions(batch, batch, is_exclusive=True)))
-    else:
-        _work_off_dramatiq(url, jobs)
-    print(json.dumps({"per_s": jobs / (time.monotonic() - began_s)}))
+class _Lanes:
+    def __init__(self, url: str, handler: _Handler, ceiling: int) -> None:
+        self._lanes = Lanes(Redis.from_url(url), "bench", job_kind=JOB, ceiling=ceiling)
+        self._handler = handler
+        self._numbers = itertools.count()
+
+    async def send(self, jobs: Sequence[Work]) -> None:
+        await self._lanes.enqueue_many(map(self._build_submission, jobs))
+
+    async def work(self) -> None:
+        await Worker(self._lanes, self._handle).run(asyncio.Event())
+
+    def _build_submission(self, work: Work) -> Submission:
+        job_id = JOB + encode(next(self._numbers))
+        return Submission(ROOM + encode(work.tenant), job_id, json.dumps(work).encode())
+
+    async def _handle(self, job: Job) -> None:
+        await self._handler.run(*json.loads(job.payload))
+
+
+class _Dramatiq:
+    def __init__(self, url: str, handler: _Handler, _ceiling: int) -> None:
+        broker = RedisBroker(url=url, middleware=[])  # type: ignore[no-untyped-call] # it has no annotations
+        self._actor = dramatiq.actor(broker=broker)(handler.run_in_thread)
+
+    async def send(self, jobs: Sequence[Work]) -> None:
+        for work in jobs:
+            self._actor.send(*work)
+
+    async def work(self) -> None:
+        dramatiq.Worker(self._actor.broker, worker_threads=_CONCURRENCY).start()
+
+
+class _SaqWorker(saq.Worker[Any]):
+    async def upkeep(self) -> list[asyncio.Task[None]]:
+        """Its sweep at startup would mistake the first running jobs for abandoned ones."""
+        return []
+
+
+class _Saq:
+    def __init__(self, url: str, handler: _Handler, _ceiling: int) -> None:
+        self._queue = RedisQueue(Redis.from_url(url))
+        self._handler = handler
+
+    async def send(self, jobs: Sequence[Work]) -> None:
+        for work in jobs:
+            await self._queue.enqueue("handle", work=work, ttl=-1, timeout=0)
+
+    async def work(self) -> None:
+        await _SaqWorker(self._queue, [("handle", self._handle)], concurrency=_CONCURRENCY).start()
+
+    async def _handle(self, _context: Any, work: list[int]) -> None:
+        await self._handler.run(*work)
+
+
+QUEUES: Final[dict[str, Callable[[str, _Handler, int], _Queue]]] = {
+    "lanes": _Lanes,
+    "dramatiq": _Dramatiq,
+    "saq": _Saq,
+}
+
+
+async def main(queue_name: str, scenario_name: str, url: str) -> None:
+    scenario = SCENARIOS[scenario_name]
+    handler = _Handler()
+    queue = QUEUES[queue_name](url, handler, scenario.ceiling)
+    await queue.send(scenario.backlog)
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(queue.work())
+        await wait_until(lambda: handler.started_s, "the first job runs")
+        sent_s = time.monotonic()
+        await queue.send(scenario.late)
+        total = len(scenario.backlog) + len(scenario.late)
+        with suppress(AssertionError):  # jobs that hang are never done
+            await wait_until(lambda: len(handler.done) == total, "done", scenario.timeout_ms)
+        print(json.dumps(asdict(_summarize(scenario, handler, sent_s))), flush=True)
+        os._exit(0)  # a shutdown would wait for the jobs that hang
+
+
+def _summarize(scenario: Scenario, handler: _Handler, sent_s: float) -> Result:
+    late_tenants = {work.tenant for work in scenario.late}
+    waits_s = [done_s - sent_s for tenant, done_s in handler.done if tenant in late_tenants]
+    ended_s = max((done_s for _, done_s in handler.done), default=time.monotonic())
+    return Result(
+        jobs_per_s=len(handler.done) / (ended_s - handler.started_s),
+        late_ms=max(waits_s, default=0) * 1000,
+        late_count=len(waits_s),
+    )
 
 
 if __name__ == "__main__":
-    main(sys.argv[1], sys.argv[2], int(sys.argv[3]), int(sys.argv[4]))
+    uvloop.run(main(*sys.argv[1:]))
