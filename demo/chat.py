@@ -8,7 +8,7 @@ from typing import Final
 
 import regex
 
-from engine.game.emoji import split_emoji, strip_invisible
+from engine.game.emoji import find_emoji, split_at_emoji, strip_invisible
 from testbed.fake_telegram import Chat, Message, User
 from testbed.fake_telegram.text import Json
 
@@ -38,7 +38,9 @@ def draw(message: Message, viewer: User) -> str:
 
 
 def _draw_bubble(message: Message, name: str) -> str:
-    emoji_count = len(split_emoji(strip_invisible(message.text)))
+    bare_text = strip_invisible(message.text)
+    has_other_text = any(split_at_emoji(bare_text))
+    emoji_count = 0 if has_other_text else len(find_emoji(bare_text))
     if 0 < emoji_count <= _MAX_HUGE_EMOJI and not message.reply_to:
         style = f"--count: {emoji_count}"
         return f'<article class="huge" style="{style}">{escape(message.text)}</article>'

@@ -4,7 +4,6 @@ https://www.unicode.org/reports/tr51/
 """
 
 import re
-from collections.abc import Sequence
 from typing import Final
 
 import regex
@@ -19,7 +18,6 @@ _INVISIBLE: Final = re.compile(
 _EMOJI: Final = regex.compile(
     r"\p{Regional_Indicator}{2}|[0-9#*]\u20e3|\p{Extended_Pictographic}\p{Emoji_Modifier}?|\p{Emoji_Modifier}"
 )
-_ONLY_EMOJI: Final = regex.compile(rf"(?:{_EMOJI.pattern})++")
 
 
 def strip_invisible(text: str) -> str:
@@ -27,6 +25,11 @@ def strip_invisible(text: str) -> str:
     return _INVISIBLE.sub("", text)
 
 
-def split_emoji(bare_text: str) -> Sequence[str]:
-    """Split the output of ``strip_invisible`` into emoji. Empty if it contains other text."""
-    return _EMOJI.findall(bare_text) if _ONLY_EMOJI.fullmatch(bare_text) else ()
+def find_emoji(bare_text: str) -> list[str]:
+    """List the emoji in the output of ``strip_invisible``."""
+    return _EMOJI.findall(bare_text)
+
+
+def split_at_emoji(bare_text: str) -> list[str]:
+    """List the text before, between and after the emoji. A part may be empty."""
+    return _EMOJI.split(bare_text)

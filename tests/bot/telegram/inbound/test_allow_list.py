@@ -8,7 +8,11 @@ from bot.telegram.inbound.allow_list import reduce_update
 @pytest.mark.parametrize(
     ("text", "in_group", "in_private"),
     [
-        ("see you at 8 🍎🍐🍊🍋", None, "_"),
+        ("see you at 8 🍎🍐🍊", None, "_"),
+        ("see you at 8 🍎🍐🍊🍋", "x🍎🍐🍊🍋", "x🍎🍐🍊🍋"),
+        ("/tebak 🍎🍐🍊🍋", "x🍎🍐🍊🍋", "x🍎🍐🍊🍋"),
+        ("/Guess@our_bot 🍎🍎🍊", "🍎🍎🍊", "🍎🍎🍊"),
+        ("/guess 42", None, "_"),
         ("😂😭😂😭", None, "😂😭😂😭"),
         ("🔥🔥🔥", None, "🔥🔥🔥"),
         ("🍎 🍐 🍊 😂!", "🍎🍐🍊😂", "🍎🍐🍊😂"),

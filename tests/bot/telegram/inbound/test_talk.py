@@ -1,0 +1,38 @@
+"""A guess counts beside a few words, and other talk is neither answered nor stored."""
+
+import pytest
+
+from bot.telegram.inbound.inbox import Inbox
+from engine.game.messages import Reason, Refusal
+from engine.service.core.context import Services
+from testbed.fake_telegram import ANONYMOUS_ADMIN, Chat, User
+from testbed.room import Room, score_all
+from tests.bot.telegram.inbound.entry import build_updates, handle_all
+
+
+async def test_right_code_beside_words_wins_and_its_copy_is_too_late(
+    services: Services, inbox: Inbox, playing: Room, group: Chat, ben: User
+) -> None:
+    text = f"maybe {await playing.secret()}?"
+    await inbox.take(build_updates(group, ben, text))
+    await score_all(services)
+    assert await playing.is_over()
+    await inbox.take(build_updates(group, group.owner, text))
+    await handle_all(services, inbox)
+    assert [refusal.reason for refusal in await playing.messages(Refusal)] == [Reason.TOO_LATE]
+
+
+@pytest.mark.parametrize("command", ["/board", "/pause", "/endgame"])
+async def test_talk_that_nearly_fits_the_round_reaches_no_queue(
+    services: Services, inbox: Inbox, playing: Room, group: Chat, command: str
+) -> None:
+    round_ = await playing.round()
+    stranger = next(code for code in round_.theme.codes if code not in round_.keyboard)
+    rows = [(*round_.secret, stranger), (*round_.secret[:3], stranger), round_.keyboard[:5]]
+    await playing.post(command)
+    for row in rows:
+        text = "for lunch: " + "".join(round_.theme.emoji_of(row))
+        await inbox.take(build_updates(group, group.owner, text))
+        await inbox.take(build_updates(group, ANONYMOUS_ADMIN, text))
+    assert await services.updates.count_jobs() == 0
+    assert await services.guesses.count_jobs() == 0
