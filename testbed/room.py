@@ -18,7 +18,7 @@ from engine.service.admin.settings import change_setting
 from engine.service.core.context import Outcome, Services
 from engine.service.core.requests import Request
 from engine.service.play.views import Board, read_board
-from engine.service.workers.delivery import Sent
+from engine.service.workers.delivery import DeliveryResult, Sent
 from engine.service.workers.scoring import score_guesses
 from engine.store import rooms, rounds
 from engine.store.outbox import find_delivery
@@ -161,9 +161,12 @@ class SilentMessenger:
 
     async def send(
         self, _room: RoomModel, _open_round: Round | None, messages: Sequence[OutgoingMessage]
-    ) -> Sent:
+    ) -> DeliveryResult:
         """Report every message as sent."""
         return Sent(messages)
+
+    async def remove_spare_board(self, *_: object, **__: object) -> None:
+        """No board is recorded."""
 
     def answer_press(self, *_: object) -> None:
         """There are no buttons."""

@@ -76,8 +76,12 @@ class Call:
         return self.method in {CallMethod.EDIT_BOARD, CallMethod.REPLACE_BOARD}
 
     @property
-    def ends_round(self) -> bool:
-        return any(isinstance(each.content, RoundOver | DailyFinished) for each in self.messages)
+    def must_arrive(self) -> Sequence[OutgoingMessage]:
+        """The messages for which a duplicate is better than a loss."""
+        if self.is_board or self.menu_id is not None:
+            return self.messages
+        endings = RoundOver | DailyFinished
+        return [message for message in self.messages if isinstance(message.content, endings)]
 
 
 @dataclass(frozen=True, slots=True)

@@ -200,7 +200,7 @@ async def test_refused_board_leaves_the_chat_its_buttons(
 
 
 @pytest.mark.usefixtures("quick_deletions")
-async def test_board_whose_confirmation_was_lost_replaces_the_old_one_at_a_press(
+async def test_board_whose_confirmation_was_lost_is_sent_again_and_removed_by_a_press(
     telegram: FakeTelegram, bot: Settings, group: Chat, ana: User, ben: User
 ) -> None:
     wrong = await open_round(bot, group)
@@ -208,11 +208,20 @@ async def test_board_whose_confirmation_was_lost_replaces_the_old_one_at_a_press
     telegram.faults.append(Fault("sendMessage", group, drops=True))
     await talk(group, 1)
     await group.send(ben, wrong[0])
-    new = await group.wait_for(wrong[0])
-    assert live_boards(group) == [old, new]
-    await tap(group, ana, new.labels[0])
-    await wait_until(lambda: old.is_deleted, "one board is left")
+    await wait_until(lambda: old.is_deleted, "the second attempt has replaced the board")
+    spare, new = live_boards(group)
+    await group.press(ana, spare, "Mine")
+    await wait_until(lambda: spare.is_deleted, "one board is left")
     assert await type_guess(group, ana, wrong[1]) is new
+
+
+async def test_guess_is_answered_after_the_move_of_its_board_was_lost(
+    telegram: FakeTelegram, bot: Settings, group: Chat, ben: User
+) -> None:
+    wrong = await open_round(bot, group)
+    telegram.faults.append(Fault("sendMessage", group, status=500, drops=True))
+    await talk(group, 1)
+    await type_guess(group, ben, wrong[0])
 
 
 async def test_board_that_an_admin_deleted_comes_back(

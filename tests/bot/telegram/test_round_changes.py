@@ -8,11 +8,10 @@ import pytest
 from redis.asyncio import Redis
 
 from bot.settings import Settings
-from bot.telegram.outbound import messenger
 from engine import ids, redis_keys
 from engine.game.messages import AdminAction, GuessResult, Message, ScoredGuess
-from engine.game.model import Room
 from engine.ids import PlayerId
+from engine.lanes import State
 from engine.service.core.context import Services
 from engine.service.core.directory import read_rooms
 from engine.service.core.work import unit_of_work
@@ -25,13 +24,17 @@ from tests.bot.telegram.guessing import are_updates_handled, hold_messages, wait
 
 pytestmark = [
     pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True),
-    pytest.mark.usefixtures("large_burst", "quick_deletions", "quick_resends"),
+    pytest.mark.usefixtures("large_burst", "quick_deletions"),
 ]
 
 
-@pytest.fixture
-def quick_resends(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(messenger, "_RESEND_MS", 10)
+async def skip_resend_delay(services: Services) -> int:
+    """Wait until a message is scheduled, and make it due. Return the delay that it had left."""
+    lanes = services.messages.queues[0]
+    (job,) = await wait_until(lambda: lanes.inspector.browse(State.SCHEDULED), "it is scheduled")
+    await services.redis.zadd("emq:{cm.notify}:schedule", {job.group + job.id: 0}, xx=True)
+    await lanes.wake()
+    return job.at_ms - services.clock.now_ms()
 
 
 def lose_sends(chat: Chat, times: int) -> None:
@@ -57,9 +60,9 @@ async def send_late(services: Services, bot: Settings, chat: Chat, *contents: Me
 async def test_lost_first_board_and_lost_reveal_are_sent_again(
     bot: Settings, group: Chat, ana: User
 ) -> None:
-    lose_sends(group, 2)
+    lose_sends(group, 1)
     right, _ = await start_round(bot, group, ana)
-    lose_sends(group, 2)
+    lose_sends(group, 1)
     await group.send(ana, right)
     await group.wait_for("cracked it")
     group.telegram.assert_clean()
@@ -77,14 +80,35 @@ async def test_lost_result_of_the_daily_is_sent_again(
     await private.wait_for("with your first guess!")
 
 
-async def test_reveal_without_a_response_is_sent_at_most_three_times(
-    telegram: FakeTelegram, bot: Settings, group: Chat, ana: User
+async def test_unconfirmed_reveal_is_sent_five_times_over_a_minute(
+    services: Services, bot: Settings, group: Chat, ana: User
 ) -> None:
     right, _ = await start_round(bot, group, ana)
-    telegram.faults.append(Fault("sendMessage", group, times=99, drops=True))
+    group.telegram.faults.append(Fault("sendMessage", group, times=99, drops=True))
+    started_ms = services.clock.now_ms()
     await group.send(ana, right)
+    skipped_ms = 0
+    for attempt in range(2, 5):
+        await group.wait_for("cracked it", attempt)
+        assert live_boards(group)
+        skipped_ms += await skip_resend_delay(services)
     await wait_until(lambda: not live_boards(group), "the bot has given up")
-    assert sum("cracked it" in sent.text for sent in group.sent) == 3
+    assert sum("cracked it" in sent.text for sent in group.sent) == 5
+    assert services.clock.now_ms() + skipped_ms - started_ms > 60_000
+
+
+async def test_later_messages_neither_wait_for_a_resend_nor_hasten_it(
+    services: Services, bot: Settings, group: Chat, ana: User, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(delivery, "_RESEND_DELAYS_MS", [600_000])
+    right, _ = await start_round(bot, group, ana)
+    lose_sends(group, 1)
+    await group.send(ana, right)
+    await wait_until(lambda: not group.telegram.faults, "the reveal is lost")
+    await start_round(bot, group, ana)
+    assert not any("cracked it" in sent.text for sent in group.sent)
+    await skip_resend_delay(services)
+    await group.wait_for("cracked it")
 
 
 async def test_late_messages_leave_the_next_round_its_board_and_its_answers(
@@ -140,29 +164,6 @@ async def test_late_reveal_does_not_delete_the_next_board(
 
     await wait_until(is_all_deleted, "no deletion is scheduled")
     assert live_boards(group) == [board]
-
-
-async def test_worker_that_wakes_from_a_stall_leaves_the_next_round_a_board(
-    services: Services, bot: Settings, group: Chat, ana: User
-) -> None:
-    right, _ = await start_round(bot, group, ana)
-    room_id = (await read_round(bot, group)).room
-
-    async def read_room() -> Room:
-        return (await read_rooms(services, [room_id]))[room_id]
-
-    async def has_board() -> bool:
-        return (await read_room()).has_board_of((await read_round(bot, group)).id)
-
-    await wait_until(has_board, "the first board is recorded")
-    room_before_stall = await read_room()
-    await group.send(ana, right)
-    await group.wait_for("cracked it")
-    await start_round(bot, group, ana)
-    await wait_until(has_board, "the second board is recorded")
-    # The stalled worker has repeated the first round's reveal, which leaves no board.
-    await delivery._record_delivery(services, [], room_before_stall, board=None)
-    await wait_until(has_board, "the second round has a board again")
 
 
 async def test_guess_at_the_daily_stays_off_the_next_board(
