@@ -10,7 +10,6 @@ from telegram import Message
 from telegram.constants import ChatType
 
 from bot.commands import Command, Query
-from bot.telegram import boards
 from bot.telegram.inbound.senders import find_commented_post
 from engine.game.messages import Reason, RefusedError
 from engine.game.request_id import is_shown_outside_chat
@@ -33,31 +32,22 @@ async def move_game_to_command(
     """
     if message.chat.type != ChatType.SUPERGROUP:
         return
-    game_post = await boards.read_commented_post(services.redis, request.location)
+    room = await directory.read_room_at(services, request.location)
+    game_post = room.commented_post if room else None
     known_post = _find_known_post(message, is_discussion_group=game_post is not None)
     asked_post = known_post
     if known_post is None and command.moves_game:
         asked_post = _find_possible_post(message)
     if asked_post == game_post:
-        if game_post is not None:  # the record expires unless it is renewed
-            await boards.record_comments(services.redis, request.location, game_post)
         return
     if await access.is_ignored(services, request):
         return
-    if await _has_open_round(services, request):
+    if room is not None and await directory.read_open_round(services, room.id):
         if command.shows_board and known_post is not None:
             _refuse_other_post(request, game_post)
         return
     if command.moves_game or game_post is None:
-        await _move_game(services, request, asked_post)
-
-
-async def _move_game(services: Services, request: Request, post: int | None) -> None:
-    """Move the game into the comments of a post. None moves it into the group itself."""
-    if post is None:
-        await boards.forget_comments(services.redis, request.location)
-    else:
-        await boards.record_comments(services.redis, request.location, post)
+        await directory.save_commented_post(services, request.location, asked_post)
 
 
 def _refuse_other_post(request: Request, round_post: int | None) -> NoReturn:
@@ -85,8 +75,3 @@ def _find_possible_post(message: Message) -> int | None:
     if message.chat.is_forum or (replied and replied.message_id == message.message_thread_id):
         return None
     return message.message_thread_id
-
-
-async def _has_open_round(services: Services, request: Request) -> bool:
-    room = await directory.read_room_at(services, request.location)
-    return room is not None and await directory.read_open_round(services, room.id) is not None
