@@ -13,6 +13,8 @@ FULL_PLACE: Final = 100
 """Points for an emoji in its place."""
 STEP: Final = 20
 """Points lost for each position between an emoji and its correct place."""
+ROUND_STARS: Final = 3
+"""What a won round earns on the leaderboards, if two or more people played."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +89,11 @@ def mark_places(secret: Sequence[str], guess: Sequence[str]) -> tuple[Mark, ...]
 def percent(points: int, places: int) -> int:
     """The score that players see: points / places, rounded half up."""
     return (2 * points + places) // (2 * places)
+
+
+def count_daily_stars(guess_count: int) -> int:
+    """A solved daily earns at most 5, so that a spoiled code earns no more than a lucky guess."""
+    return min(7 - guess_count, 5)
 
 
 def is_probe(guess: Sequence[str]) -> bool:

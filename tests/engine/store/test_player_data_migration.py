@@ -10,7 +10,7 @@ from bot.settings import load_settings
 from engine.ids import PlayerId, RoomId
 from engine.service.admin.languages import read_chosen_languages
 from engine.store.database import Database
-from engine.store.records import read_wins
+from engine.store.records import ALL_TIME, list_winners, read_wins
 from migrations.run import _config, open_transaction
 
 _OLD_DATA = """
@@ -23,7 +23,9 @@ VALUES ('PLR00000000001', 1, 'Ana', 'ru'), ('PLR00000000002', 2, 'Ben', NULL);
 INSERT INTO rooms (id, chat, thread, paused_by_chat, paused_by_operator, board_sent_ms)
 VALUES ('ROM00000000003', 'CHT00000000003', 0, false, false, 0);
 INSERT INTO player_records (player, room, played, won, in_a_row)
-VALUES ('PLR00000000001', 'ROM00000000003', 9, 7, 0)
+VALUES ('PLR00000000001', 'ROM00000000003', 9, 7, 0);
+INSERT INTO leaderboards (player, room, week, wins)
+VALUES ('PLR00000000001', 'ROM00000000003', 0, 4)
 """
 
 
@@ -40,3 +42,5 @@ async def test_data_that_players_would_miss_survives(redis_url: str, database_ur
         assert await read_chosen_languages(services, [1, 2]) == ["ru", None]
         async with services.database.reading() as sql:
             assert await read_wins(sql, RoomId("ROM00000000003"), PlayerId("PLR00000000001")) == 7
+            (leader,) = await list_winners(sql, RoomId("ROM00000000003"), ALL_TIME, asking=None)
+            assert leader.stars == 12

@@ -67,7 +67,7 @@ async def test_only_the_first_right_guess_wins_and_the_reveal_replaces_the_board
     await score_all(room.services)
     await room.post("/top")
     (top,) = await room.messages(Leaderboard)
-    assert top.all_time == (Winner(1, "Ben", 1),)
+    assert top.all_time == (Winner(1, "Ben", 3),)
     assert len(await room.messages(BoardUpdate)) == edits
 
 
