@@ -123,7 +123,7 @@ def render_standings(translator: Translator, standings: DailyStandings) -> str:
         f"🧩 <b>{render_title(translator, standings.day)}</b>",
         translator.text("daily_invitation", guesses=DAILY.max_guesses),
     ]
-    if standings.solved:
+    if standings.best:
         lines += ["", translator.text("daily_first_solvers")]
         lines += _list_results(translator, standings)
     if standings.streak > 1:
@@ -156,6 +156,8 @@ def _render_streak(translator: Translator, streak: int) -> str:
 
 def _list_results(translator: Translator, group: Digest | DailyStandings) -> list[str]:
     """Render a line for each number of guesses. All players with the fewest have the crown."""
+    if not group.best:  # all solvers are muted
+        return []
     lines = []
     for count, results in groupby(group.best, lambda result: result.guesses):
         names = translator.render_list(name_html(result.name) for result in results)

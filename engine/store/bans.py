@@ -1,5 +1,6 @@
 """Accounts that may not play in a group: ignored by its admins, muted, or no longer members."""
 
+from collections.abc import Collection
 from hashlib import sha256
 from typing import Final, NamedTuple
 
@@ -7,9 +8,9 @@ import sqlalchemy as sa
 
 from engine.game.days import DAY_MS
 from engine.game.model import Account, Ban
-from engine.ids import ChatId
-from engine.store.statements import Connection, Insert, Insertion, insert_rows
-from engine.store.tables import bans
+from engine.ids import ChatId, PlayerId
+from engine.store.statements import Connection, Insert, Insertion, insert_rows, is_in
+from engine.store.tables import bans, players
 
 _MAX_MUTES: Final = 1_000
 """Per chat. Captcha bots mute every newcomer."""
@@ -20,6 +21,12 @@ _IS_OF_ACCOUNT: Final = (bans.c.chat == sa.bindparam("chat")) & (
     bans.c.account_hash == sa.bindparam("hash")
 )
 _SELECT_BANS: Final = sa.select(bans.c.reason, bans.c.since_ms).where(_IS_OF_ACCOUNT)
+_SELECT_ACCOUNTS: Final = sa.select(players.c.id, players.c.account_ref).where(
+    is_in(players.c.id, "player_ids")
+)
+_SELECT_BANS_OF_MANY: Final = sa.select(bans.c.account_hash, bans.c.reason).where(
+    bans.c.chat == sa.bindparam("chat"), is_in(bans.c.account_hash, "hashes")
+)
 _DELETE_BAN: Final = sa.delete(bans).where(_IS_OF_ACCOUNT, bans.c.reason == sa.bindparam("ban"))
 
 
@@ -37,6 +44,21 @@ async def find(sql: Connection, chat: ChatId, account_ref: int) -> dict[Ban, int
     """Return an account's bans in a chat, each with the time when it was last saved."""
     found = await sql.execute(_SELECT_BANS, {"chat": chat, "hash": hash_account(account_ref)})
     return {Ban(row.reason): row.since_ms for row in found}
+
+
+async def find_banned(
+    sql: Connection,
+    chat: ChatId,
+    player_ids: Collection[PlayerId | None],
+    reasons: Collection[Ban] = tuple(Ban),
+) -> set[PlayerId]:
+    """Find which of these players a chat has banned for one of ``reasons``."""
+    if not player_ids:
+        return set()
+    accounts = await sql.execute(_SELECT_ACCOUNTS, {"player_ids": list(player_ids)})
+    ids_by_hash = {hash_account(row.account_ref): row.id for row in accounts}
+    found = await sql.execute(_SELECT_BANS_OF_MANY, {"chat": chat, "hashes": list(ids_by_hash)})
+    return {ids_by_hash[row.account_hash] for row in found if row.reason in reasons}
 
 
 async def list_ignored(sql: Connection, chat: ChatId) -> list[IgnoredPlayer]:

@@ -9,6 +9,7 @@ from bot.runtime.startup import open_services
 from bot.settings import load_settings
 from engine.ids import PlayerId, RoomId
 from engine.service.admin.languages import read_chosen_languages
+from engine.store import rooms
 from engine.store.database import Database
 from engine.store.records import ALL_TIME, list_winners, read_wins
 from migrations.run import _config, open_transaction
@@ -42,5 +43,6 @@ async def test_data_that_players_would_miss_survives(redis_url: str, database_ur
         assert await read_chosen_languages(services, [1, 2]) == ["ru", None]
         async with services.database.reading() as sql:
             assert await read_wins(sql, RoomId("ROM00000000003"), PlayerId("PLR00000000001")) == 7
-            (leader,) = await list_winners(sql, RoomId("ROM00000000003"), ALL_TIME, asking=None)
+            room = await rooms.get(sql, RoomId("ROM00000000003"))
+            (leader,) = await list_winners(sql, room, ALL_TIME, asking=None)
             assert leader.stars == 12
