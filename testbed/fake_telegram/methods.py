@@ -116,7 +116,7 @@ class Methods:
     async def _get_me(self, _: Json) -> Json:
         return {
             **self._telegram.bot.to_dict(),
-            "can_join_groups": True,
+            "can_join_groups": self._telegram.allows_groups,
             "can_read_all_group_messages": self._telegram.reads_all,
             "supports_inline_queries": False,
             "has_main_web_app": self._telegram.has_mini_app,

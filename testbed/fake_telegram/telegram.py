@@ -40,6 +40,7 @@ class FakeTelegram:
         bot: the bot's account.
         is_old: emulate a Bot API server that doesn't know ``setMySettings``.
         has_mini_app: whether a Mini App is registered with @BotFather.
+        allows_groups: the switch *Allow Groups* at @BotFather.
         faults: pending faults. Append to inject one.
         problems: the bot's violations of Telegram's rules, one line each.
         calls: counts by method and status, as in ``calls["sendMessage", 200]``.
@@ -66,6 +67,7 @@ class FakeTelegram:
         self.reads_all = reads_all
         self.is_old = False
         self.has_mini_app = False
+        self.allows_groups = True
         self.webhook_timeout_ms = webhook_timeout_ms
         self.webhook_backoffs_s: Sequence[float] = FAST_BACKOFFS_S
         self.round_trip_ms = 0
