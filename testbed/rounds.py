@@ -21,9 +21,9 @@ async def start_round(
     bot: Settings, chat: Chat, user: User, words: str = "", *, topic: int = 0
 ) -> tuple[str, str]:
     """Start a round, and return a right guess and a wrong one."""
-    boards = len([sent for sent in chat.sent if "Be the first" in sent.text])
+    boards = len([sent for sent in chat.sent if "I hid a code" in sent.text])
     await chat.send(user, f"/newgame {words}".strip(), topic=topic)
-    await chat.wait_for("Be the first", boards + 1)
+    await chat.wait_for("I hid a code", boards + 1)
     round_ = await read_round(bot, chat, topic)
     emoji = round_.theme.emoji_of(round_.secret)
     return "".join(emoji), "".join(reversed(emoji))

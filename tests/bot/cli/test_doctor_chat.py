@@ -70,7 +70,7 @@ async def test_board_is_sent_edited_and_deleted_beside_a_game_that_stays_unchang
         "ok       edited the board",
         "ok       deleted the board",
     ]
-    assert "Be the first" in sent.text
+    assert "I hid a code" in sent.text
     assert "%👑" in edited.text
     assert sent.message.is_silent
     telegram.assert_clean()

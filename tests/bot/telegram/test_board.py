@@ -28,7 +28,7 @@ pytestmark = [
 async def open_round(bot: Settings, chat: Chat, reply_to: Message | None = None) -> list[str]:
     """Start a round, and return 23 different wrong guesses."""
     await chat.send(chat.owner, "/newgame", reply_to=reply_to)
-    await chat.wait_for("Be the first")
+    await chat.wait_for("I hid a code")
     round_ = await read_round(bot, chat)
     _right, *wrong = permutations(round_.theme.emoji_of(round_.secret))
     return ["".join(guess) for guess in wrong]

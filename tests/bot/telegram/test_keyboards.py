@@ -30,8 +30,8 @@ def test_keys_have_a_sign_for_what_is_known_and_no_colour_of_a_mark() -> None:
     board = replace(build_empty_board(ALL_SIZES["easy"]), ruled_out=("🍎",), in_code=("🍐",))
     keys = build_board_keyboard(Renderer(), _ROOM, board, None).inline_keyboard[0][:3]
     assert [(key.text, key.style) for key in keys] == [
-        ("🍎✕", "danger"),
-        ("🍐✓", None),
+        ("🍎✕", None),
+        ("🍐✓", "primary"),
         ("🍊", None),
     ]
 
@@ -53,5 +53,5 @@ async def test_welcome_daily_and_reveal_offer_to_add_the_bot_to_a_group(
     reveal = await group.wait_for("cracked it")
     url = f"https://t.me/{telegram.bot.username}?startgroup=play"
     for message in (welcome, result, reveal):
-        assert any({"text": "👥 Add to a group", "url": url} in row for row in message.keyboard)
+        assert [{"text": "👥 Add to a group", "url": url}] in message.keyboard, "in its own row"
     telegram.assert_clean()

@@ -32,13 +32,13 @@ async def test_group_uses_the_admin_language_and_toasts_use_the_player_language(
     await group.set_status(telegram.bot, "member")
     await group.wait_for("¡Te doy la bienvenida a Codemojex!")
     await group.send(ivan, "/newgame")
-    await group.wait_for("¡Haz el primer intento!")
+    await group.wait_for("Escondí un código")
     round_ = await read_round(bot, group)
     one, *others = round_.theme.emoji_of(round_.keyboard)[:4]
     assert await read_toast(group, ivan, "Enviar") == "Сначала выбери 4 эмодзи"
     for emoji in (one, one, one):
         await read_toast(group, ivan, emoji)
-    assert "Ввод?" in await read_toast(group, ivan, others[0])
+    assert "«Ввод» или ⌫" in await read_toast(group, ivan, others[0])
     assert await read_toast(group, lucia, "Enviar") == "Primero toca 4 emojis"
     menu = await open_menu(group, lucia)
     await choose(menu, lucia, "Idioma")
@@ -66,7 +66,7 @@ async def test_player_chooses_a_language_for_toasts_everywhere(
     await private.send(ana, "/help")
     await private.wait_for("Perintah")
     await group.send(ana, "/newgame")
-    await group.wait_for("Be the first to guess!")
+    await group.wait_for("I hid a code")
     assert await read_toast(group, ana, "Guess") == "Ketuk 4 emoji dulu"
 
 
@@ -84,7 +84,7 @@ async def test_update_without_a_language_gets_the_last_known_one(
         await private.send(without_language, "/help")
         await private.wait_for("Команды")
         await group.send(without_language, "/newgame")
-        await group.wait_for("Be the first")
+        await group.wait_for("I hid a code")
         assert await read_toast(group, without_language, "Guess") == "Сначала выбери 4 эмодзи"
 
 
@@ -95,4 +95,4 @@ async def test_taps_follow_a_change_of_language_at_once(
     emoji = live_boards(group)[-1].labels
     await tap(group, ana, *emoji[:3])
     await choose(await open_menu(telegram.private(ana), ana), ana, "Language", "Русский")
-    assert "Ввод?" in await tap(group, ana, emoji[3])
+    assert "«Ввод» или ⌫" in await tap(group, ana, emoji[3])

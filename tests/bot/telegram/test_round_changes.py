@@ -179,7 +179,7 @@ async def test_guess_at_the_daily_stays_off_the_next_board(
         await wait_for_scored(bot, 1)
         await private.send(ana, "/newgame")
         await wait_until(lambda: are_updates_handled(private, redis), "the round is open")
-    board = await private.wait_for("Be the first")
+    board = await private.wait_for("I hid a code")
     assert "Round 2" in board.text
     answer = await private.wait_for(guess)
     assert not answer.keyboard
