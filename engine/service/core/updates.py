@@ -57,6 +57,15 @@ async def has_updates_before(
     return False
 
 
+async def has_updates_of_others(services: Services, chat_ref: int, sender_ref: int) -> bool:
+    """Whether any other sender has a waiting update in a chat."""
+    group = group_of_chat(chat_ref)
+    inspector = services.updates.of(group).inspector
+    own_counts = await inspector.count_lane(lane_of_sender(sender_ref), [group])
+    depth = await inspector.depth(group)
+    return depth.waiting > own_counts.get(group, 0)
+
+
 async def delete_updates_of_account(services: Services, account_ref: int) -> None:
     """Delete an account's waiting updates in all chats."""
     lane = lane_of_sender(account_ref)

@@ -48,7 +48,10 @@ async def run(troubles: Sequence[str], seed: str, *, is_polling: bool) -> list[O
 
 
 def _report(outcome: Outcome) -> None:
-    counts = f"{outcome.guesses} guesses, {outcome.repeated} reveals repeated"
+    counts = (
+        f"{outcome.guesses} guesses, {outcome.repeated} reveals repeated, "
+        f"{outcome.spare_boards} spare boards"
+    )
     if outcome.commands:
         counts = f"{outcome.commands} commands"
     sys.stdout.write(f"{outcome.what}: {counts}\n")
@@ -81,9 +84,10 @@ def main() -> int:
     guesses = sum(outcome.guesses for outcome in outcomes)
     commands = sum(outcome.commands for outcome in outcomes)
     repeated = sum(outcome.repeated for outcome in outcomes)
+    spare_boards = sum(outcome.spare_boards for outcome in outcomes)
     sys.stdout.write(
         f"{len(outcomes)} rounds, {guesses:,} guesses, {commands:,} commands: "
-        f"{breaches} breaches, {repeated} reveals seen once more\n"
+        f"{breaches} breaches, {repeated} reveals seen once more, {spare_boards} spare boards\n"
     )
     return 1 if breaches else 0
 
