@@ -178,11 +178,15 @@ def find_separate_messages(
     return []
 
 
-def refuse_new_board(messages: Sequence[OutgoingMessage]) -> Sequence[OutgoingMessage]:
-    """Replace typed requests for the board with a refusal that points to it."""
+def refuse_new_board(room: Room, messages: Sequence[OutgoingMessage]) -> Sequence[OutgoingMessage]:
+    """Replace typed requests for the board with a refusal that points to it.
+
+    A request that is older than the board has already been answered by it.
+    """
     answered = []
     for message in messages:
-        if message.content == _NEW_BOARD and message.reply_to is not None:
+        is_below_board = (message.reply_to or 0) > (room.board_message or 0)
+        if message.content == _NEW_BOARD and is_below_board:
             answered.append(replace(message, content=Refusal(Reason.BOARD_ABOVE)))
         else:
             answered.append(message)

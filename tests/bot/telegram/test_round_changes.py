@@ -111,6 +111,22 @@ async def test_later_messages_neither_wait_for_a_resend_nor_hasten_it(
     await group.wait_for("cracked it")
 
 
+async def test_press_removes_a_spare_board_after_its_round_but_a_forged_press_removes_none(
+    bot: Settings, redis: Redis, group: Chat, ana: User
+) -> None:
+    right, _ = await start_round(bot, group, ana)
+    (board,) = live_boards(group)
+    await (await group.press(ana, board, data=f"m{'0' * 11}")).answer
+    assert not await redis.exists(redis_keys.DELETIONS)
+    assert not board.is_deleted
+    spare = group.create_message(group.telegram.bot, board.text)
+    spare.keyboard = board.keyboard
+    await group.send(ana, right)
+    await group.wait_for("cracked it")
+    await group.press(ana, spare, "Mine")
+    await wait_until(lambda: not live_boards(group), "both boards are deleted")
+
+
 async def test_late_messages_leave_the_next_round_its_board_and_its_answers(
     services: Services, bot: Settings, redis: Redis, group: Chat, ben: User
 ) -> None:
