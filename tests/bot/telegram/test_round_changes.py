@@ -17,7 +17,7 @@ from engine.service.core.directory import read_rooms
 from engine.service.core.work import unit_of_work
 from engine.service.play.rounds import end_round
 from engine.service.workers import delivery
-from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
+from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, Fault, User
 from testbed.rounds import live_boards, read_round, start_round
 from testbed.waiting import wait_until
 from tests.bot.telegram.guessing import are_updates_handled, hold_messages, wait_for_scored
@@ -180,6 +180,19 @@ async def test_late_reveal_does_not_delete_the_next_board(
 
     await wait_until(is_all_deleted, "no deletion is scheduled")
     assert live_boards(group) == [board]
+
+
+@pytest.mark.usefixtures("bot")
+async def test_late_reveal_appears_under_the_post_of_its_own_round(
+    redis: Redis, group: Chat, ana: User
+) -> None:
+    post, next_post = [await group.send(AUTO_FORWARD, "News") for _ in range(2)]
+    async with hold_messages(redis):
+        await group.send(ana, "/newgame", reply_to=post)
+        await group.send(ana, "/endgame")
+        await group.send(ana, "/newgame", reply_to=next_post)
+        await wait_until(lambda: are_updates_handled(group, redis), "the next round is open")
+    assert await group.wait_for("The round was stopped") in group.list_comments(post)
 
 
 async def test_guess_at_the_daily_stays_off_the_next_board(
