@@ -1,0 +1,51 @@
+"""Runs the tasks of a process until a signal or an error stops them."""
+
+import asyncio
+import gc
+import os
+import signal
+import sys
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
+
+import uvloop
+
+T = TypeVar("T")
+
+
+async def run_until_one_ends(stop: asyncio.Event, *jobs: Coroutine[Any, Any, None]) -> None:
+    """Run ``jobs`` until the first ends, then set ``stop``, wait for the rest, and raise errors."""
+    tasks = [asyncio.create_task(job) for job in jobs]
+    await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    stop.set()
+    for outcome in await asyncio.gather(*tasks, return_exceptions=True):
+        if isinstance(outcome, BaseException):
+            raise outcome
+
+
+def run_until_signal(main: Callable[[asyncio.Event], Coroutine[Any, Any, T]]) -> T:
+    """Run ``main`` on a new event loop.
+
+    The first SIGINT or SIGTERM sets the event that ``main`` gets. The second ends the process.
+    """
+
+    async def with_signals() -> T:
+        stop = asyncio.Event()
+
+        def handle(number: int) -> None:
+            if stop.is_set():
+                os._exit(128 + number)  # unfinished jobs are retried when their leases expire
+            stop.set()
+
+        for number in (signal.SIGINT, signal.SIGTERM):
+            asyncio.get_running_loop().add_signal_handler(number, handle, number)
+        return await main(stop)
+
+    # Exclude imported modules from garbage collection. Rescanning them took a seventh of a busy
+    # process's time, with pauses of up to 250 ms.
+    gc.freeze()
+    gc.set_threshold(20_000)
+    # SQLite's thread needs the GIL several times per commit, and by default waits 5 ms each time.
+    sys.setswitchinterval(0.000_2)
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        return runner.run(with_signals())
