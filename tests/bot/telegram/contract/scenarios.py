@@ -18,7 +18,8 @@ from bot.cli import serve
 from bot.cli.doctor_chat import _ChatCheck, _StepFailedError
 from bot.errors import ProgramError
 from bot.settings import Settings
-from bot.telegram.api import AiohttpRequest, configure_account, initialize_bot
+from bot.telegram.account import configure_account, initialize_bot
+from bot.telegram.api import AiohttpRequest
 from bot.telegram.client import TelegramClient
 from bot.telegram.profile import BotProfile
 from bot.web.miniapp.telegram_access import TelegramAccess
