@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from pydantic import SecretStr
 
-from bot.cli.serve import serve_telegram
+from bot.cli.process import serve_telegram
 from bot.settings import Settings
 from bot.texts.translations import ENGLISH, TRANSLATIONS
 from testbed.fake_telegram import Chat, FakeTelegram, User

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 import aiohttp
 from telegram import Bot
 
-from bot.cli import serve
+from bot.cli import process
 from bot.cli.doctor_chat import _ChatCheck, _StepFailedError
 from bot.errors import ProgramError
 from bot.settings import Settings
@@ -206,7 +206,7 @@ async def alerts_are_set_up(case: Case) -> Count:
     is_set_up = False
     case.fail_next_call()
     with suppress(ProgramError):
-        await serve._check_operator_chat(await case.start_bot(), operator_chat.id)
+        await process._check_operator_chat(await case.start_bot(), operator_chat.id)
         is_set_up = True
     return lambda: is_set_up
 

@@ -15,7 +15,7 @@ from pydantic import SecretStr
 from redis.asyncio import Redis
 from telegram import Bot
 
-from bot.cli.serve import serve_telegram
+from bot.cli.process import serve_telegram
 from bot.errors import ProgramError
 from bot.telegram.inbound import polling
 from bot.telegram.inbound.webhook import Webhook
