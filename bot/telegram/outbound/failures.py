@@ -1,0 +1,83 @@
+"""Classifies Telegram's errors. Most differ only in their description."""
+
+from collections.abc import Sequence
+from typing import Final
+
+from telegram.error import (
+    BadRequest,
+    ChatMigrated,
+    Forbidden,
+    InvalidToken,
+    RetryAfter,
+    TelegramError,
+)
+
+from bot.telegram import api
+from bot.telegram.retries import retry_after_ms
+from engine.game.messages import OutgoingMessage
+from engine.service.workers import delivery
+
+_CHAT_GONE: Final = (
+    "chat not found",
+    "chat was deactivated",
+    "peer_id_invalid",
+    "channel_private",
+    "rights to send",
+    "need administrator rights",
+    "chat_restricted",
+    "chat_write_forbidden",
+    "chat_send_plain_forbidden",
+)
+"""Lowercase fragments of the errors that mean the bot cannot write to a chat."""
+_TOPIC_DELETED: Final = ("thread not found", "topic_deleted")
+_TOPIC_GONE: Final = (*_TOPIC_DELETED, "topic_closed")
+_MESSAGE_GONE: Final = ("message to edit not found", "can't be edited", "message_id_invalid")
+
+
+def classify(
+    error: TelegramError, messages: Sequence[OutgoingMessage]
+) -> delivery.DeliveryResult | None:
+    """Return what a failed call means for its messages, or None if they may have been sent."""
+    match error:
+        case RetryAfter():
+            return delivery.Postponed(retry_after_ms(error), "429", is_chat_limit=True)
+        case ChatMigrated():
+            return delivery.ChatMoved(error.new_chat_id)
+        case Forbidden():
+            return delivery.ChatGone(error.message)
+        case InvalidToken():
+            return delivery.Postponed(30_000, "Telegram doesn't know the token")
+        case BadRequest() if _has_any(error, _CHAT_GONE):
+            return delivery.ChatGone(error.message)
+        case BadRequest() if _has_any(error, _TOPIC_GONE):
+            return delivery.Undeliverable(messages, error.message, _has_any(error, _TOPIC_DELETED))
+        case BadRequest():  # our fault
+            raise error
+    if _is_unanswered(error):
+        return None
+    return delivery.Postponed(2_000, error.message)
+
+
+def is_content_rejected(error: TelegramError) -> bool:
+    return isinstance(error, BadRequest) and not _has_any(error, _TOPIC_GONE + _CHAT_GONE)
+
+
+def is_message_gone(error: BadRequest) -> bool:
+    return _has_any(error, _MESSAGE_GONE)
+
+
+def is_unmodified(error: BadRequest) -> bool:
+    return _has_any(error, ("not modified",))
+
+
+def _is_unanswered(error: TelegramError) -> bool:
+    """Whether Telegram's response is missing, so that the call may have had its effect."""
+    if isinstance(error, api.NotSentError):
+        return False
+    if isinstance(error, api.NoResponseError):
+        return True
+    return error.__cause__ is not None or _has_any(error, ("gateway time",))
+
+
+def _has_any(error: TelegramError, parts: Sequence[str]) -> bool:
+    return any(part in error.message.lower() for part in parts)
