@@ -21,7 +21,7 @@ from testbed.fake_telegram import Chat, Press, User
 _TOAST_TIMEOUT_S: Final = 15
 """Telegram's apps wait this long for the answer to a press."""
 _PACE_S: Final = 9
-_PATIENCE_S: Final = 20
+_FIRST_TURN_DELAY_S: Final = 20
 """For this long after you open the page, the friends leave the first guess to you."""
 _REACTION_S: Final = 4
 _HEAD_START_S: Final = 300
@@ -68,7 +68,7 @@ class Friends:
         """Start the friends' clock. They don't play before the page is first opened."""
         if self._visited_at == math.inf:
             self._visited_at = time.monotonic()
-            self._next_turn_at = self._visited_at + _PATIENCE_S
+            self._next_turn_at = self._visited_at + _FIRST_TURN_DELAY_S
 
     async def take_turn(self, *, may_type: bool) -> None:
         """Make a guess if it is time. A typed guess moves the board, unlike a tapped one."""

@@ -23,7 +23,7 @@ from testbed.installation import PORT, Installation
 from testbed.rounds import list_keys, live_boards, open_database, read_round, start_round, tap
 from testbed.waiting import TIMEOUT_S, wait_until
 
-_PATIENCE_MS: Final = 60_000
+_TIMEOUT_MS: Final = 60_000
 _SETTINGS: Final = {
     "CODEMOJEX_REDIS_REPLICAS": "1",
     "CODEMOJEX_CALLS_PER_SECOND": "0",
@@ -99,7 +99,7 @@ class Drill:
         def is_reached() -> bool:
             return all(len(player.answered) >= goal for player, goal in goals.items())
 
-        await wait_until(is_reached, "all chats are answered", _PATIENCE_MS, poll_ms=20)
+        await wait_until(is_reached, "all chats are answered", _TIMEOUT_MS, poll_ms=20)
 
     async def _check_counts(self) -> None:
         sent: Counter[str] = Counter()
@@ -140,7 +140,7 @@ class _Player:
             is_answered = partial(self._shows, guess, len(self.chat.sent))
             sent_at = time.monotonic()
             message = await self.chat.send(self._user, guess)
-            await wait_until(is_answered, "a guess is answered", _PATIENCE_MS, poll_ms=20)
+            await wait_until(is_answered, "a guess is answered", _TIMEOUT_MS, poll_ms=20)
             longest_s = max(longest_s, time.monotonic() - sent_at)
             self.answered.append(f"{self.chat.id}:{message.id}")
         return longest_s

@@ -11,7 +11,7 @@ from cachetools import TTLCache
 from telegram import Bot
 from telegram.error import RetryAfter
 
-from bot.telegram.api import HANDLER_PATIENCE_S
+from bot.telegram.api import HANDLER_TIMEOUT_S
 from bot.telegram.retries import retry_after_s
 from engine import redis_keys, retries
 from engine.lanes import write_even_if_full
@@ -41,11 +41,11 @@ class _Call(NamedTuple):
     is_first: bool
 
     @property
-    def patience_s(self) -> float:
+    def time_left_s(self) -> float:
         """How much longer its answer is worth waiting for."""
         if self.task.done():
             return 0
-        return max(self.started_at + HANDLER_PATIENCE_S - time.monotonic(), 0)
+        return max(self.started_at + HANDLER_TIMEOUT_S - time.monotonic(), 0)
 
 
 class ChatAdmins:
@@ -86,7 +86,7 @@ class ChatAdmins:
         The set is empty while a recent call is unanswered, because its list may name a new admin.
         """
         accounts = set(sender_refs) - {chat_ref}
-        if not accounts or self._refresh(chat_ref).patience_s:
+        if not accounts or self._refresh(chat_ref).time_left_s:
             return set()
         return await self._look_up_non_admins(chat_ref, accounts)
 
@@ -110,8 +110,8 @@ class ChatAdmins:
 
     async def _wait_briefly(self, chat_ref: int) -> None:
         call = self._refresh(chat_ref)
-        if call.patience_s:
-            await asyncio.wait([call.task], timeout=call.patience_s)
+        if call.time_left_s:
+            await asyncio.wait([call.task], timeout=call.time_left_s)
 
     async def _wait_for_first_list(self, chat_ref: int) -> None:
         """Try twice, so that one failed call doesn't refuse an admin's ``/pause``."""

@@ -189,11 +189,11 @@ class Model:
         self.state.held[group] = now + hold_ms * 1000
         self._leave(group)
 
-    def hurry(self, group: str, patience_ms: int, now: int) -> None:
+    def hurry(self, group: str, starvation_limit_ms: int, now: int) -> None:
         self.state.held.pop(group, None)
         self._join([group], now)
         ring = self.state.ring
-        if now - min(self.state.served.values(), default=now) > patience_ms * 1000:
+        if now - min(self.state.served.values(), default=now) > starvation_limit_ms * 1000:
             return
         if group in ring:
             ring.remove(group)

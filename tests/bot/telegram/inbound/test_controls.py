@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import pytest
 from redis.asyncio import Redis
 
-from bot.telegram.api import HANDLER_PATIENCE_S, Json
+from bot.telegram.api import HANDLER_TIMEOUT_S, Json
 from bot.telegram.inbound.inbox import Inbox
 from engine.game.messages import AdminAction, Reason, Refusal
 from engine.service.core.context import Services
@@ -217,7 +217,7 @@ async def test_pause_that_could_not_be_verified_never_follows_a_later_resume(
 async def test_admins_pause_waits_for_a_slow_first_list(
     services: Services, playing: Room, group: Chat, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bot.telegram.admins.HANDLER_PATIENCE_S", 0)
+    monkeypatch.setattr("bot.telegram.admins.HANDLER_TIMEOUT_S", 0)
     group.telegram.faults.append(Fault("getChatAdministrators", delay_ms=300))
     await deliver_to_new_bot(services, group, build_updates(group, group.owner, "/pause"))
     assert await is_paused(playing)
@@ -236,7 +236,7 @@ async def test_taps_do_not_wait_for_a_lookup_that_hangs(
     monkeypatch.setattr("bot.telegram.members._TIMEOUT_S", 600)
     for method in ("getChatAdministrators", "getChatMember"):
         group.telegram.faults.append(Fault(method, delay_ms=600_000))
-    assert HANDLER_PATIENCE_S < 1
+    assert HANDLER_TIMEOUT_S < 1
     await inbox.take(await build_controls(group, ben, *[slow] * 50))  # the waits must not add up
     await inbox.take(await build_tapped_guess(playing, group, ben))
     async with handling(inbox):
