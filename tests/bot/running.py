@@ -35,9 +35,11 @@ def build_route(settings: Settings, services: Services, bot: Bot) -> Route:
     return Route(WebhookUrls(settings, "test"), bot, services.redis)
 
 
-def build_webhook(settings: Settings, services: Services, bot: Bot) -> Webhook:
+def build_webhook(
+    settings: Settings, services: Services, bot: Bot, check_s: float | None = None
+) -> Webhook:
     route = build_route(settings, services, bot)
-    return Webhook(settings, services, bot, build_inbox(services, bot), route)
+    return Webhook(settings, services, bot, build_inbox(services, bot), route, check_s=check_s)
 
 
 def build_poller(services: Services, bot: Bot) -> Poller:

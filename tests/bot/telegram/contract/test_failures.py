@@ -187,7 +187,6 @@ def table(monkeypatch: pytest.MonkeyPatch) -> Table:
         return request(session, method, url, **options)
 
     monkeypatch.setattr(aiohttp.ClientSession, "request", request_impatiently)
-    monkeypatch.setattr("bot.telegram.inbound.webhook._CHECK_S", 0.5)
     monkeypatch.setattr("bot.telegram.deletions._NOTICE_MS", 0)
     monkeypatch.setattr("bot.telegram.deletions._OLD_BOARD_MS", 0)
     monkeypatch.setattr("bot.telegram.deletions._RETRY_MS", 3_000)
