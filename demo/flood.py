@@ -3,13 +3,13 @@
 import asyncio
 import itertools
 import random
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from typing import Final, Literal
 
 from demo.chat import list_visible
 from demo.friends import read_game
 from demo.guess_queue import GuessQueue
-from demo.stopwatch import Stopwatch
+from demo.stopwatch import Stopwatch, find_scored
 from engine.game.request_id import RequestId, message_request_id
 from engine.ids import RoomId
 from engine.service.core.context import Services
@@ -30,13 +30,14 @@ QueueKind = Literal["fifo", "lanes"]
 
 @dataclass(slots=True)
 class _Run:
-    """``scored`` counts the flooding room's guesses."""
+    """``sent`` and ``unscored`` are the guesses of the flooding ``room``."""
 
     duration_s: int
+    room: RoomId
     stopwatch: Stopwatch
     phase: Literal["flooding", "clearing", "done"] = "flooding"
     sent: int = 0
-    scored: int = 0
+    unscored: set[RequestId] = field(default_factory=set)
 
 
 class Flood:
@@ -65,8 +66,14 @@ class Flood:
             if run.phase == "flooding":
                 run.stopwatch.time_guess("you", request_id)
 
-    def describe_runs(self) -> dict[QueueKind, dict[str, object]]:
-        return {kind: _describe(run) for kind, run in self._runs.items()}
+    async def describe_runs(self) -> dict[QueueKind, dict[str, object]]:
+        """Keep counting after a flood's end, because the operator may resume a paused room."""
+        described = {}
+        for kind, run in list(self._runs.items()):
+            depth = await self._queue.inspector.depth(run.room)
+            run.unscored -= await find_scored(self._services, run.unscored)
+            described[kind] = _describe(run, waiting=min(depth.total, len(run.unscored)))
+        return described
 
     def start(self, kind: QueueKind, duration_s: int) -> None:
         if not self.is_running:
@@ -83,14 +90,14 @@ class Flood:
         """Flood while scoring is slow, and then wait until the backlog is scored at full speed."""
         your_room = await self._ensure_round(self._your_chat)
         flooding_room = await self._ensure_round(self._chat)
-        scored_before = await self._count_scored()
         await self._queue.switch(is_fifo=kind == "fifo")
         await self._queue.slow_down(duration_s)
-        run = _Run(duration_s, Stopwatch(self._services, [FIFO_GROUP, your_room, flooding_room]))
+        stopwatch = Stopwatch(self._services, [FIFO_GROUP, your_room, flooding_room])
+        run = _Run(duration_s, flooding_room, stopwatch)
         self._runs[kind] = run
         async with asyncio.TaskGroup() as group:
             group.create_task(self._send(run))
-            group.create_task(self._watch(run, scored_before))
+            group.create_task(self._watch(run))
         await self._queue.switch(is_fifo=False)
         run.phase = "done"
 
@@ -112,14 +119,13 @@ class Flood:
             await asyncio.sleep(next_tick_s - run.stopwatch.elapsed_s)
         run.phase = "clearing"
 
-    async def _watch(self, run: _Run, scored_before: int) -> None:
+    async def _watch(self, run: _Run) -> None:
         """Measure until the flood is over and its backlog is scored."""
         is_over = False
         while not is_over:
             await asyncio.sleep(_CHECK_S)
             is_over = run.phase == "clearing" and not await self._has_backlog()
             await run.stopwatch.look_for_scores()
-            run.scored = await self._count_scored() - scored_before
 
     async def _type_your_guess(self) -> None:
         """Type a wrong guess in your name, so that both runs have one at the same moment."""
@@ -143,9 +149,11 @@ class Flood:
         guess = emoji * round_.size.places  # it is scored, but can't win
         players = itertools.islice(self._players, _SENT_PER_S // _TICKS_PER_S)
         messages = [await self._chat.send(player, guess) for player in players]
-        run.sent += len(messages)
+        request_ids = [message_request_id(self._chat.id, message.id) for message in messages]
+        run.sent += len(request_ids)
+        run.unscored.update(request_ids)
         if is_timed:
-            run.stopwatch.time_guess("flood", message_request_id(self._chat.id, messages[-1].id))
+            run.stopwatch.time_guess("flood", request_ids[-1])
 
     def _forget_messages(self) -> None:
         """Save memory: the bot needs only the messages that it may still edit or delete."""
@@ -155,18 +163,16 @@ class Flood:
         self._chat.messages = {each.id: each for each in kept}
 
     async def _has_backlog(self) -> bool:
-        """Whether guesses wait at Telegram, or in a group that the operator has not paused."""
+        """Whether any answer or guess waits, except in a room that the operator has paused."""
         if self._chat.telegram.updates:
             return True
         stats = await self._queue.inspector.stats()
-        return stats.in_flight > 0 or any(not group.is_paused for group in stats.deepest)
-
-    async def _count_scored(self) -> int:
-        _, round_ = await read_game(self._services, self._chat)
-        return round_.guess_count if round_ else 0
+        if stats.in_flight or any(not group.is_paused for group in stats.deepest):
+            return True
+        return await self._services.messages.count_jobs() > 0
 
 
-def _describe(run: _Run) -> dict[str, object]:
+def _describe(run: _Run, waiting: int) -> dict[str, object]:
     waits = run.stopwatch.list_waits()
     if run.phase == "done":  # the operator may have paused or drained a room
         waits = [wait for wait in waits if wait.scored_s is not None]
@@ -175,6 +181,7 @@ def _describe(run: _Run) -> dict[str, object]:
         "duration_s": run.duration_s,
         "elapsed_s": run.stopwatch.elapsed_s,
         "sent": run.sent,
-        "scored": run.scored,
+        "scored": run.sent - len(run.unscored),
+        "waiting": waiting,
         "waits": [asdict(wait) for wait in waits],
     }

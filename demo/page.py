@@ -169,7 +169,7 @@ class Demo:
         state = {
             "messages": [(message.id, draw(message, self._you)) for message in shown],
             "emoji": round_.theme.emoji_of(round_.keyboard) if round_ else [],
-            "runs": self._flood.describe_runs(),
+            "runs": await self._flood.describe_runs(),
         }
         return JSONResponse(state)
 

@@ -1,7 +1,7 @@
 """Measures how long guesses wait: from being sent to Telegram until their scores are stored."""
 
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
@@ -24,6 +24,13 @@ class Wait:
     sent_s: float
     scored_s: float | None = None
     has_queued: bool = False
+
+
+async def find_scored(services: Services, request_ids: Iterable[RequestId]) -> set[RequestId]:
+    keys = guesses.GuessKeys(jobs=set(), request_ids=set(request_ids), attempts=set())
+    async with services.database.reading() as sql:
+        known = await guesses.find_known(sql, keys)
+    return set(known.request_ids)
 
 
 class Stopwatch:
@@ -49,12 +56,10 @@ class Stopwatch:
 
     async def look_for_scores(self) -> None:
         unscored = {id_: wait for id_, wait in self._waits.items() if wait.scored_s is None}
-        keys = guesses.GuessKeys(jobs=set(), request_ids=set(unscored), attempts=set())
-        async with self._services.database.reading() as sql:
-            scored = await guesses.find_known(sql, keys)
+        scored = await find_scored(self._services, unscored)
         now_s = self.elapsed_s
         for request_id, wait in unscored.items():
-            if request_id in scored.request_ids:
+            if request_id in scored:
                 wait.scored_s = now_s
                 wait.has_queued = True
             elif not wait.has_queued:

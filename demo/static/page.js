@@ -1,4 +1,4 @@
-import { drawPlot, findEnd } from "./plot.js";
+import { drawPlot, findEnd, isSlow } from "./plot.js";
 
 const POLL_MS = 250;
 const TOAST_MS = 3_000;
@@ -128,14 +128,19 @@ function labelButton(run) {
   return run.phase === "clearing" ? "Catching up" : "Flood again";
 }
 
-function describeCount({ phase, sent, scored }) {
+function describeCount({ phase, sent, scored, waiting }) {
   if (phase === "done" && !sent) return "The flooders are paused. Resume them in the console.";
-  return `${scored.toLocaleString("en")} of ${sent.toLocaleString("en")} scored`;
+  const parts = [`${scored.toLocaleString("en")} of ${sent.toLocaleString("en")} scored`];
+  const dropped = sent - scored - waiting;
+  if (phase === "done" && waiting) parts.push(`${waiting} wait until you resume the room`);
+  if (phase === "done" && dropped) parts.push(`${dropped} refused or drained`);
+  return parts.join(", ");
 }
 
 function drawRun(section, run) {
   section.querySelector("button").textContent = labelButton(run);
   section.querySelector(".you dd").textContent = formatLongestWait(run, "you");
+  section.querySelector("dl .you").classList.toggle("slow", run.waits.some((wait) => isSlow(run, wait)));
   section.querySelector(".flood dd").textContent = formatLongestWait(run, "flood");
   section.querySelector(".count").textContent = describeCount(run);
 }
@@ -148,6 +153,11 @@ function drawRuns(runs) {
     drawPlot(section.querySelector("svg"), run);
     section.querySelector("button").ariaDisabled = isRunning;
   }
+}
+
+function startFlood(button) {
+  act({ verb: "flood", queue: button.value });
+  $(".run dl").scrollIntoView({ block: "nearest" }); // on a phone, the waits are below the screen
 }
 
 // --- Start
@@ -176,7 +186,7 @@ onButton("#emoji", typeEmoji);
 onButton("#messages", pressButton);
 onButton("dialog", () => $("dialog").close());
 onButton("#down", scrollToEnd);
-onButton("#runs", (button) => act({ verb: "flood", queue: button.value }));
+onButton("#runs", startFlood);
 onButton("#open-drawer", () => {
   $("#drawer").hidden = !$("#drawer").hidden;
   scrollToEnd();

@@ -1,12 +1,18 @@
 // Draws each timed guess of a flood as a bar, from sending until scoring. Both runs have the same scale.
 const SPAN_S = 25;
 const TICKS_S = [0, 10, 20];
+const SLOW_S = 1;
 const MIN_ROWS = 22;
 const MARGIN = { left: 16, top: 8, bottom: 20 };
 
 /** Return when a guess was scored, or the present time if it still waits. */
 export function findEnd(run, wait) {
   return wait.scored_s ?? run.elapsed_s;
+}
+
+/** Whether one of your guesses has waited long enough to annoy you. */
+export function isSlow(run, wait) {
+  return wait.sender === "you" && findEnd(run, wait) - wait.sent_s > SLOW_S;
 }
 
 /** `run` is undefined until the first flood. */
@@ -31,9 +37,10 @@ export function drawPlot(svg, run) {
     const left = x(wait.sent_s);
     const length = Math.max(4, x(endS) - left);
     const top = MARGIN.top + row * rowHeight;
-    shapes.push(`<rect class="${wait.sender}" x="${left}" y="${top}" width="${length}" height="${0.75 * rowHeight}" rx="2"/>`);
+    const classes = isSlow(run, wait) ? "you slow" : wait.sender;
+    shapes.push(`<rect class="${classes}" x="${left}" y="${top}" width="${length}" height="${0.75 * rowHeight}" rx="2"/>`);
     if (wait.sender === "you") {
-      shapes.push(`<text class="you" x="${left - 4}" y="${top + 0.375 * rowHeight + 4}" text-anchor="end">you</text>`);
+      shapes.push(`<text class="${classes}" x="${left - 4}" y="${top + 0.375 * rowHeight + 4}" text-anchor="end">you</text>`);
     }
   }
   svg.innerHTML = shapes.join("");

@@ -145,7 +145,11 @@ async def test_your_guess_waits_behind_the_flood_with_fifo_and_overtakes_it_with
         await route.continue_(post_data=action | {"duration_s": _FLOOD_S})
 
     await page.route("**/act", shorten_flood)
+    await page.set_viewport_size({"width": 390, "height": 780})
     assert not await does_your_guess_overtake(page, "fifo")
+    await expect(page.locator("#fifo dl .slow")).to_be_visible()
+    for wait in await page.locator("dd").all():
+        await expect(wait).to_be_in_viewport(ratio=1)
     assert await does_your_guess_overtake(page, "lanes")
     await expect(page.locator("dd", has_text=" s")).to_have_count(4)
     await page.locator("#fifo button").click()  # Ctrl-C must also end a running flood

@@ -79,7 +79,7 @@ class Record:
     webhook_refusal: str | None = None
 
 
-class _TimeWindow:
+class TimeWindow:
     """The times that a histogram has recorded in the last minute."""
 
     def __init__(self, histogram: TimeHistogram) -> None:
@@ -107,8 +107,8 @@ class Heartbeat:
         self._redis = redis
         self._metrics = metrics
         self._scored_by_beat: deque[Counter[str]] = deque(maxlen=_BEATS_PER_MINUTE)
-        self._guess_times = _TimeWindow(metrics.guess_times)
-        self._answer_times = _TimeWindow(metrics.answer_times)
+        self._guess_times = TimeWindow(metrics.guess_times)
+        self._answer_times = TimeWindow(metrics.answer_times)
         self._reported_updates: Counter[str] = Counter()
 
     async def lease_node(self, now_ms: int) -> int:
