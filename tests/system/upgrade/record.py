@@ -1,0 +1,114 @@
+"""Leaves work of every kind waiting, and saves SQL and Redis in ``samples.json``.
+
+A release runs this once: ``python -m tests.system.upgrade.record``. The next version's tests read
+the samples.
+"""
+
+import asyncio
+import json
+import tempfile
+from importlib.metadata import version
+from pathlib import Path
+from typing import Any, Final
+
+import sqlalchemy as sa
+from redis.asyncio import Redis
+
+from bot.runtime.logs import configure_logs
+from bot.runtime.startup import open_services
+from bot.runtime.valkey import EmbeddedValkey
+from bot.settings import load_settings
+from bot.telegram.inbound.allow_list import reduce_update
+from engine.game.messages import DayResult, Digest, Message
+from engine.service.core.context import Services
+from engine.service.core.directory import register_room
+from engine.service.core.work import unit_of_work
+from engine.store.tables import metadata
+from testbed.fake_telegram import AUTO_FORWARD, FakeTelegram
+from testbed.room import ANA, BEN, Room, score_all, unsent
+from tests.bot.telegram.inbound import entry
+from tests.engine.service.daily.playing import play_from
+
+SAMPLES: Final = Path(__file__).with_name("samples.json")
+PAUSED_CHAT: Final = -1001
+
+
+async def _leave_messages_and_a_paused_guess(services: Services) -> None:
+    room = Room(services, PAUSED_CHAT)
+    await room.post("/newgame")
+    await room.post(await room.wrong(), BEN)
+    await room.post(await room.secret(), ANA)
+    await score_all(services)
+    for command in ("/top", "/me", "/seal", "/help", "/board", "/deleteme", "/settings"):
+        await room.post(command)
+    await play_from(room, BEN)
+    await room.post("/today")
+    stored = await register_room(services, room.location)
+    async with unit_of_work(services) as work:
+        work.send(stored, Digest(day=21_000, solved=1, best=(DayResult("Ben", 1),), streak=1))
+    await room.post("/newgame")
+    await room.post(await room.wrong())
+    await room.post("/pause")
+    kinds = {message.content.kind for message in await unsent(services)}
+    assert kinds == set(Message.classes_by_kind), "send each new kind of message here"
+
+
+async def _leave_updates_and_a_draft(services: Services) -> dict[str, int]:
+    """Under a channel post, a wrong guess waits, and so does *Guess* for the right draft."""
+    async with FakeTelegram() as telegram, entry.open_inbox(services, telegram) as inbox:
+        group = telegram.supergroup("Readers", telegram.user("Mira"))
+        room = Room(services, group.id)
+        post = await group.send(AUTO_FORWARD, "News")
+        command = await group.send(group.owner, "/newgame", reply_to=post)
+        await inbox.take([reduce_update(command.update, telegram.bot.username)])
+        await entry.handle_all(services, inbox)
+        *taps, guess = await entry.build_tapped_guess(room, group, group.owner)
+        await inbox.take(taps)
+        await entry.handle_all(services, inbox)
+        await inbox.take(entry.build_updates(group, group.owner, await room.wrong()))
+        await inbox.take([*entry.build_updates(group, group.owner, "/me"), guess])
+    return {"chat_ref": group.id, "post": post.id}
+
+
+async def _dump_sql(services: Services) -> dict[str, Any]:
+    async with services.database.reading() as sql:
+        revision = await sql.execute(sa.text("SELECT version_num FROM alembic_version"))
+        rows = {}
+        for table in metadata.sorted_tables:
+            rows[table.name] = [row._asdict() for row in await sql.execute(sa.select(table))]
+        return {"revision": revision.scalar(), "rows": rows}
+
+
+async def _dump_key(redis: Any, key: str) -> list[list[object]]:
+    """Return the commands that restore a key, without its TTL."""
+    match await redis.type(key):
+        case "string":
+            return [["SET", key, await redis.get(key)]]
+        case "list":
+            return [["RPUSH", key, *await redis.lrange(key, 0, -1)]]
+        case "set":
+            return [["SADD", key, *await redis.smembers(key)]]
+        case "hash":
+            return [["HSET", key, field, value] async for field, value in redis.hscan_iter(key)]
+        case _:
+            return [["ZADD", key, score, member] async for member, score in redis.zscan_iter(key)]
+
+
+async def _record(redis_url: str, database_url: str) -> dict[str, Any]:
+    settings = load_settings()
+    async with open_services(settings, redis_url, database_url, is_migrating=True) as services:
+        await _leave_messages_and_a_paused_guess(services)
+        comments = await _leave_updates_and_a_draft(services)
+        sql = await _dump_sql(services)
+    commands = []
+    async with Redis.from_url(redis_url, decode_responses=True) as redis:
+        for key in sorted([key async for key in redis.scan_iter()]):
+            commands += await _dump_key(redis, key)
+    return {"version": version("codemojex"), "comments": comments, **sql, "redis": commands}
+
+
+if __name__ == "__main__":
+    configure_logs("warning", "console")
+    with tempfile.TemporaryDirectory() as home, EmbeddedValkey(Path(home)) as valkey:
+        samples = asyncio.run(_record(valkey.url, f"sqlite:///{home}/samples.sqlite"))
+    SAMPLES.write_text(json.dumps(samples, ensure_ascii=False, indent=1) + "\n")

@@ -1,0 +1,77 @@
+"""This version reads what the last release left waiting. ``record.py`` describes the samples."""
+
+import json
+from collections.abc import AsyncIterator
+from typing import Any, Final
+
+import pytest
+import sqlalchemy as sa
+from alembic import command
+
+from bot.runtime.startup import open_services
+from bot.settings import load_settings
+from engine.game.messages import Leaderboard, Profile, RoundOver, Winner
+from engine.service.core.context import Services
+from engine.service.core.upgrade import import_commented_posts
+from engine.store.database import Database
+from migrations.run import _config, open_transaction
+from testbed.fake_telegram import FakeTelegram
+from testbed.room import Room, score_all, unsent
+from tests.bot.telegram.inbound.entry import handle_all, open_inbox
+from tests.system.upgrade.record import PAUSED_CHAT, SAMPLES
+
+_SAMPLES: Final = json.loads(SAMPLES.read_text())
+
+
+def _restore_rows(sql: sa.Connection) -> None:
+    command.upgrade(_config(sql), _SAMPLES["revision"])
+    metadata = sa.MetaData()
+    for name, rows in _SAMPLES["rows"].items():
+        if rows:
+            sql.execute(sa.Table(name, metadata, autoload_with=sql).insert(), rows)
+
+
+@pytest.fixture
+async def upgraded(redis: Any, redis_url: str, database_url: str) -> AsyncIterator[Services]:
+    database = Database(database_url)
+    async with open_transaction(database) as old:
+        await old.run_sync(_restore_rows)
+    await database.close()
+    for words in _SAMPLES["redis"]:
+        await redis.execute_command(*words)
+    settings = load_settings()
+    async with open_services(settings, redis_url, database_url, is_migrating=True) as services:
+        await import_commented_posts(services)
+        yield services
+
+
+async def test_each_kind_of_unsent_message_is_read(upgraded: Services) -> None:
+    written = {row["id"]: json.loads(row["body"])["kind"] for row in _SAMPLES["rows"]["outbox"]}
+    assert {message.id: message.content.kind for message in await unsent(upgraded)} == written
+    assert await upgraded.messages.count_jobs() == len(written)
+    room = Room(upgraded, PAUSED_CHAT)
+    (reveal,) = await room.messages(RoundOver)
+    (top,) = await room.messages(Leaderboard)
+    assert reveal.week_leaders == top.all_time == (Winner(1, "Ana", 3),)
+
+
+async def test_updates_guesses_and_a_draft_finish_the_round_under_its_post(
+    upgraded: Services, telegram: FakeTelegram
+) -> None:
+    room = Room(upgraded, _SAMPLES["comments"]["chat_ref"])
+    async with open_inbox(upgraded, telegram) as inbox:
+        await handle_all(upgraded, inbox)
+    assert await score_all(upgraded) == 2
+    assert (await room.messages(Profile))[-1].name == "Mira"
+    reveal = (await room.messages(RoundOver))[-1]
+    assert (reveal.winner, reveal.guesses) == ("Mira", 2)
+    assert reveal.commented_post == _SAMPLES["comments"]["post"]
+
+
+async def test_guess_of_a_paused_room_is_scored_after_the_pause(upgraded: Services) -> None:
+    room = Room(upgraded, PAUSED_CHAT)
+    await score_all(upgraded)
+    assert (await room.round()).guess_count == 0
+    await room.post("/resume", message_id=1_000)
+    await score_all(upgraded)
+    assert (await room.round()).guess_count == 1
