@@ -165,7 +165,7 @@ class SilentMessenger:
         """Report every message as sent."""
         return Sent(messages)
 
-    async def remove_spare_board(self, *_: object, **__: object) -> None:
+    async def finish_board_swap(self, *_: object, **__: object) -> None:
         """No board is recorded."""
 
     def answer_press(self, *_: object) -> None:

@@ -92,7 +92,7 @@ def percent(points: int, places: int) -> int:
 
 
 def count_daily_stars(guess_count: int) -> int:
-    """A solved daily earns at most 5, so that a spoiled code earns no more than a lucky guess."""
+    """A solved daily earns at most 5, so copying the answer earns no more than two guesses."""
     return min(7 - guess_count, 5)
 
 
