@@ -58,12 +58,14 @@ async def has_updates_before(
 
 
 async def has_updates_of_others(services: Services, chat_ref: int, sender_ref: int) -> bool:
-    """Whether any other sender has a waiting update in a chat."""
+    """Whether any other sender has a waiting update in a chat.
+
+    Senders take turns, so it is enough to read the head of the backlog.
+    """
     group = group_of_chat(chat_ref)
-    inspector = services.updates.of(group).inspector
-    own_counts = await inspector.count_lane(lane_of_sender(sender_ref), [group])
-    depth = await inspector.depth(group)
-    return depth.waiting > own_counts.get(group, 0)
+    head = await services.updates.of(group).inspector.browse(State.WAITING, group, count=100)
+    own_lane = lane_of_sender(sender_ref)
+    return any(job.lane != own_lane for job in head)
 
 
 async def delete_updates_of_account(services: Services, account_ref: int) -> None:
