@@ -7,10 +7,10 @@ guesses it has not seen. Slow readers skip intermediate states.
 import asyncio
 import json
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from dataclasses import dataclass, field, fields, replace
 from typing import Any, Final
+from weakref import WeakValueDictionary
 
 import structlog
 
@@ -127,7 +127,7 @@ class RoomFeed:
     def __init__(self, services: Services) -> None:
         self._services = services
         self._rooms: dict[RoomId, _WatchedRoom] = {}
-        self._awaited: dict[RequestId, asyncio.Future[list[Any]]] = {}
+        self._awaited = WeakValueDictionary[RequestId, asyncio.Future[list[Any]]]()
         self._is_closed = False
 
     async def run(self, stop: asyncio.Event) -> None:
@@ -183,19 +183,19 @@ class RoomFeed:
 
     def _handle_change(self, data: bytes) -> None:
         rooms, scored = json.loads(data)
-        for request_id in self._awaited.keys() & scored.keys():
-            self._awaited.pop(request_id).set_result(scored[request_id])
+        for request_id, row in scored.items():
+            score = self._awaited.pop(request_id, None)
+            if score is not None:
+                score.set_result(row)
         for room_id in self._rooms.keys() & set(rooms):
             self._rooms[room_id].changed.set()
 
-    @contextmanager
-    def expect_score(self, request_id: RequestId) -> Iterator[asyncio.Future[list[Any]]]:
-        """Yield a future that resolves to the request's scored guess."""
-        score = self._awaited.setdefault(request_id, asyncio.Future())
-        try:
-            yield score
-        finally:
-            self._awaited.pop(request_id, None)
+    def expect_score(self, request_id: RequestId) -> asyncio.Future[list[Any]]:
+        """Return a future of the request's scored guess.
+
+        Duplicates of a request share the future. It is forgotten once none of them refers to it.
+        """
+        return self._awaited.setdefault(request_id, asyncio.Future())
 
     async def watch(
         self, room_id: RoomId, player: PlayerId, has_departed: Callable[[], Awaitable[bool]]
