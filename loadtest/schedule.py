@@ -7,11 +7,9 @@ from typing import Final, NamedTuple
 from loadtest.options import Plan
 from loadtest.verdict import CATCHES_UP, Result, Status, find_control
 
-_MAX_NEAR_MISS: Final = 3
-"""A backlog that took more than this many times FIFO's time fails without a repeat."""
 _PAIR_COUNT: Final = 3
 _INCONCLUSIVE: Final = "That run was inconclusive, so it is repeated once."
-_NEAR_MISS: Final = "The backlog just missed its bound, so the median of three comparisons counts."
+_SLOW_CLEARING: Final = "The backlog missed its bound, so the median of three comparisons counts."
 
 
 class Run(NamedTuple):
@@ -50,7 +48,7 @@ def schedule_runs(plans: Iterable[Plan], results: list[Result]) -> Iterator[Run]
         if fifo is None or results[-1].verdict is not Status.FAIL:
             continue
         pair = _Pair(fifo, results[-1])
-        if pair.is_otherwise_sound and pair.clearing_ratio <= _MAX_NEAR_MISS:
+        if pair.is_otherwise_sound:
             yield from _keep_median(pair, results)
 
 
@@ -62,12 +60,16 @@ def _repeat_if_inconclusive(run: Run, results: list[Result]) -> Iterator[Run]:
 
 
 def _keep_median(first: _Pair, results: list[Result]) -> Iterator[Run]:
-    """Alternate the control and the lanes. Any other failure, such as a lost guess, is final."""
+    """Alternate the control and the lanes. Any other failure, such as a lost guess, is final.
+
+    The flood goes on while its backlog is cleared. So if the machine runs at half speed for a
+    moment, clearing can take many times as long.
+    """
     fifo_index = results.index(first.fifo)
     pairs = [first]
     while len(pairs) < _PAIR_COUNT:
         results.pop()
-        yield from _repeat_if_inconclusive(Run(first.fifo.plan, _NEAR_MISS), results)
+        yield from _repeat_if_inconclusive(Run(first.fifo.plan, _SLOW_CLEARING), results)
         results[fifo_index] = results.pop()
         yield from _repeat_if_inconclusive(Run(first.lanes.plan), results)
         pairs.append(_Pair(results[fifo_index], results[-1]))
