@@ -29,9 +29,9 @@ from engine.service.core.context import Services
 from engine.service.core.metrics import Rejection
 
 _OPTIONS: Final = WorkerOptions(
-    batch=100, concurrency=300, lease_ms=4_000, grace_ms=1_000, is_exclusive=True, linger_ms=20
+    batch=100, concurrency=300, lease_ms=4_000, grace_ms=1_000, is_exclusive=True, linger_ms=60
 )
-"""A killed bot's updates wait for ``lease_ms``. A slow chat delays claims by ``linger_ms``."""
+"""A killed bot's updates wait for ``lease_ms``."""
 _MAX_CONTROLS: Final = 100
 """How many controls of a chat are put in order. Beyond that, different admins take turns."""
 
