@@ -42,7 +42,7 @@ class _Work(NamedTuple):
 _ROOMS: Final = 200
 _GUESSES: Final = 3
 _SINGLE: Final = _Setup(1, 1)
-_SETUPS: Final = (_SINGLE, _Setup(3, 1), _Setup(3, 3), _Setup(6, 1), _Setup(6, 4), _Setup(6, 6))
+_SETUPS: Final = (_SINGLE, _Setup(3, 1), _Setup(3, 3), _Setup(6, 1), _Setup(6, 3), _Setup(6, 6))
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
