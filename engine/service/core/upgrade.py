@@ -3,12 +3,11 @@
 from typing import Final
 
 from engine import redis_keys
+from engine.game.messages import UNKNOWN_POST
 from engine.lanes.server import read_keys
 from engine.service.core.context import Services
 from engine.store import rooms
 
-_NOT_IMPORTED: Final = 0
-"""The ``commented_post`` that migration 0010 gives to the rooms of groups."""
 _BATCH_SIZE: Final = 1_000
 
 
@@ -16,7 +15,7 @@ async def import_commented_posts(services: Services) -> None:
     """Copy the channel post of each room, once. Several processes may run this at the same time."""
     while True:
         async with services.database.reading() as sql:
-            batch = await rooms.find_by_post(sql, _NOT_IMPORTED, _BATCH_SIZE)
+            batch = await rooms.find_by_post(sql, UNKNOWN_POST, _BATCH_SIZE)
         if not batch:
             return
         room_ids = {redis_keys.commented_post(*room.location.key): room.id for room in batch}
@@ -24,5 +23,5 @@ async def import_commented_posts(services: Services) -> None:
         async with services.database.autocommit() as sql:
             for key, post in posts.items():
                 if post is not None:
-                    await rooms.swap_post(sql, [room_ids[key]], _NOT_IMPORTED, int(post))
-            await rooms.swap_post(sql, room_ids.values(), _NOT_IMPORTED, None)
+                    await rooms.swap_post(sql, [room_ids[key]], UNKNOWN_POST, int(post))
+            await rooms.swap_post(sql, room_ids.values(), UNKNOWN_POST, None)

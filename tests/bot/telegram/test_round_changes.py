@@ -188,11 +188,15 @@ async def test_late_reveal_appears_under_the_post_of_its_own_round(
 ) -> None:
     post, next_post = [await group.send(AUTO_FORWARD, "News") for _ in range(2)]
     async with hold_messages(redis):
-        await group.send(ana, "/newgame", reply_to=post)
-        await group.send(ana, "/endgame")
+        for reply_to in (None, post):
+            await group.send(ana, "/newgame", reply_to=reply_to)
+            await group.send(ana, "/endgame")
         await group.send(ana, "/newgame", reply_to=next_post)
         await wait_until(lambda: are_updates_handled(group, redis), "the next round is open")
-    assert await group.wait_for("The round was stopped") in group.list_comments(post)
+    await group.wait_for("The round was stopped", 2)
+    in_group, under_post = [each.message for each in group.sent if "was stopped" in each.text]
+    assert in_group not in group.list_comments(next_post)
+    assert under_post in group.list_comments(post)
 
 
 async def test_guess_at_the_daily_stays_off_the_next_board(
