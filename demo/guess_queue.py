@@ -42,6 +42,11 @@ class GuessQueue(FifoLanes):
         until_ms = now_ms + duration_s * 1_000
         await self.server.run(("HSET", self._pace_key, "until", until_ms, "turn", now_ms))
 
+    async def announce_backlog(self, group: str, duration_s: int) -> None:
+        """Keep a flood's first guesses out of the quiet rooms' times, before 50 of them wait."""
+        until_us = await self.inspector.now_us() + duration_s * 1_000_000
+        await self.server.run(("SET", self.inspector.build_backlog_key(group), until_us))
+
     async def claim(self, count: int, *arguments: Any, **options: Any) -> list[Job]:
         (until_ms,) = await self.server.run(("HGET", self._pace_key, "until"))
         if until_ms != self._last_until_ms:  # a new flood has begun
