@@ -92,7 +92,7 @@ class Flood:
         flooding_room = await self._ensure_round(self._chat)
         await self._queue.switch(is_fifo=kind == "fifo")
         await self._queue.slow_down(duration_s)
-        await self._queue.announce_backlog(flooding_room, duration_s)
+        await self._queue.mark_backlogged(flooding_room, duration_s)
         stopwatch = Stopwatch(self._services, [FIFO_GROUP, your_room, flooding_room])
         run = _Run(duration_s, flooding_room, stopwatch)
         self._runs[kind] = run

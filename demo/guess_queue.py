@@ -42,8 +42,8 @@ class GuessQueue(FifoLanes):
         until_ms = now_ms + duration_s * 1_000
         await self.server.run(("HSET", self._pace_key, "until", until_ms, "turn", now_ms))
 
-    async def announce_backlog(self, group: str, duration_s: int) -> None:
-        """Keep a flood's first guesses out of the quiet rooms' times, before 50 of them wait."""
+    async def mark_backlogged(self, group: str, duration_s: int) -> None:
+        """Call this before a flood, so that its first guesses don't count as quiet."""
         until_us = await self.inspector.now_us() + duration_s * 1_000_000
         await self.server.run(("SET", self.inspector.build_backlog_key(group), until_us))
 
