@@ -186,6 +186,8 @@ class Model:
             self.state.gcap[group] = caps
 
     def hold(self, group: str, hold_ms: int, now: int) -> None:
+        if "hurried" in self.state.turns.get(group, {}):
+            return
         self.state.held[group] = now + hold_ms * 1000
         self._leave(group)
 

@@ -191,6 +191,21 @@ async def test_group_that_is_hurried_at_its_ceiling_is_next_once_it_has_a_slot(
     assert following.id == job(3)
 
 
+async def test_hold_by_a_running_job_does_not_delay_a_job_that_was_hurried_meanwhile(
+    lanes: Lanes,
+) -> None:
+    await lanes.limit(room(0), 1)
+    await lanes.enqueue(room(0), job(0), b"")
+    running = await lanes.claim(1, 60_000)
+    await lanes.enqueue_many([Submission(room(0), job(1), b"", hurry=True)])
+    await lanes.hold(room(0), 60_000)
+    hurried = await lanes.claim(1, 60_000, completed=running)
+    assert [each.id for each in hurried] == [job(1)]
+    await lanes.hold(room(0), 60_000)
+    await lanes.release(hurried)
+    assert not await lanes.claim(1, 60_000)
+
+
 async def test_lower_weight_shortens_a_visit_that_has_begun(lanes: Lanes) -> None:
     await lanes.weight(room(0), 100)
     await lanes.enqueue_many([Submission(room(it % 2), job(it), b"") for it in range(20)])
