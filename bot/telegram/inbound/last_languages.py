@@ -1,18 +1,20 @@
 """Fills in the language of updates that have none: https://core.telegram.org/bots/api#user."""
 
+from functools import partial
+
 from cachetools import TTLCache
 
 from bot.telegram.api import Json
-from engine.game.model import ChatLocation
+from engine.batcher import Batcher
+from engine.service.admin.languages import read_private_languages
 from engine.service.core.context import Services
-from engine.service.core.directory import read_room_at
 
 
 class LastLanguages:
     """Caches each account's last language. After a restart, it reads that of the private chat."""
 
     def __init__(self, services: Services) -> None:
-        self._services = services
+        self._read_private = Batcher(partial(read_private_languages, services), limit=500)
         self._languages = TTLCache[int, str](maxsize=10_000, ttl=3_600)
 
     async def fill_in(self, update: Json) -> None:
@@ -33,7 +35,6 @@ class LastLanguages:
         """Return an empty string if the language is unknown."""
         language = self._languages.get(account_ref)
         if language is None:
-            room = await read_room_at(self._services, ChatLocation(account_ref))
-            language = room.language if room and room.language else ""
+            language = await self._read_private(account_ref) or ""
             self._languages[account_ref] = language
         return language
