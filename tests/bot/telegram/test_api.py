@@ -4,10 +4,11 @@ import socket
 
 import pytest
 from structlog.testing import capture_logs
+from telegram import InlineKeyboardButton, InlineKeyboardMarkup
 from telegram.error import NetworkError
 
 from bot.telegram.api import NotSentError, open_bot
-from testbed.fake_telegram import FakeTelegram, Fault
+from testbed.fake_telegram import Chat, FakeTelegram, Fault
 from tests.bot.running import make_settings
 
 
@@ -71,3 +72,13 @@ async def test_edit_that_changes_nothing_is_not_logged(
         with capture_logs() as logs, pytest.raises(NetworkError, match="not modified"):
             await bot.edit_message_text("Round 1", chat.id, message.id)
     assert logs == []
+
+
+async def test_sent_message_has_its_keyboard_and_formatting_only_in_the_chat(
+    telegram: FakeTelegram, group: Chat
+) -> None:
+    keyboard = InlineKeyboardMarkup([[InlineKeyboardButton("Guess", callback_data="g")]])
+    async with open_bot(make_settings(telegram)) as bot:
+        sent = await bot.send_message(group.id, "<b>Round 1</b>", "HTML", reply_markup=keyboard)
+    assert (sent.reply_markup, sent.entities) == (None, ())
+    assert {"reply_markup", "entities"} <= group.messages[sent.message_id].to_dict().keys()
