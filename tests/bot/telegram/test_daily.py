@@ -78,7 +78,8 @@ async def test_result_says_utc_and_offers_the_time_zone_until_one_is_known(
     await private.send(ben, "".join(daily.theme.emoji_of(daily.secret)))
     await private.press(ben, await private.wait_for("midnight UTC"), "🕒 Time zone")
     menu = await private.wait_for("What time is it where you are?")
-    await private.press(ben, menu, data="c:zone:UTC")
+    choice = await private.press(ben, menu, data="c:zone:UTC")
+    await choice.answer  # a setting and a command wait in different groups of the queue
     await private.send(ben, "/today")
     result = await private.wait_for("with your first guess!", 2)
     assert "UTC" not in result.text
