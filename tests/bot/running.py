@@ -1,4 +1,4 @@
-"""Builds a bot's settings and parts for the fake Telegram."""
+"""Builds a bot's settings and parts for the fake Telegram, and waits for a running bot."""
 
 from __future__ import annotations
 
@@ -7,8 +7,10 @@ from contextlib import AbstractAsyncContextManager
 from typing import Any
 
 from pydantic import SecretStr
+from redis.asyncio import Redis
 from telegram import Bot
 
+from bot.runtime.queues import GUESS_QUEUE, MESSAGE_QUEUE, UPDATE_QUEUE
 from bot.settings import Settings, load_settings
 from bot.telegram.client import TelegramClient
 from bot.telegram.inbound.inbox import Inbox
@@ -17,8 +19,36 @@ from bot.telegram.inbound.route import Route, WebhookUrls
 from bot.telegram.inbound.webhook import Webhook
 from engine.service.core.context import Services
 from testbed.fake_telegram import FakeTelegram
+from testbed.ports import reserve_port
+from testbed.waiting import wait_until
 
 RunBot = Callable[..., AbstractAsyncContextManager[Settings]]
+
+
+async def wait_until_idle(telegram: FakeTelegram, redis: Redis) -> None:
+    """Wait until the bot has finished all work that it can do now.
+
+    A chat shows a message before the bot has recorded that call. So a test calls this before it
+    reads or changes the bot's state. Jobs that are paused, held or scheduled may still wait.
+    """
+
+    async def is_idle() -> bool:
+        if telegram.updates:
+            return False
+        keys = []
+        for queue in (UPDATE_QUEUE, GUESS_QUEUE, MESSAGE_QUEUE):
+            keys.append(f"emq:{{{queue}}}:active")
+            if not await redis.hexists(f"emq:{{{queue}}}:state", "paused"):
+                keys.append(f"emq:{{{queue}}}:served")
+        return not await redis.exists(*keys)  # one command, because work moves between the queues
+
+    await wait_until(is_idle, "the bot is idle", poll_ms=10)
+
+
+def choose_public_address() -> dict[str, str]:
+    """Return the settings of a bot with a webhook and a Mini App at a free port."""
+    address = f"127.0.0.1:{reserve_port()}"
+    return {"listen": address, "public_url": f"http://{address}"}
 
 
 def make_settings(telegram: FakeTelegram, **changes: Any) -> Settings:
