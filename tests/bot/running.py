@@ -7,7 +7,6 @@ from contextlib import AbstractAsyncContextManager
 from typing import Any
 
 from pydantic import SecretStr
-from redis.asyncio import Redis
 from telegram import Bot
 
 from bot.runtime.queues import GUESS_QUEUE, MESSAGE_QUEUE, UPDATE_QUEUE
@@ -17,6 +16,7 @@ from bot.telegram.inbound.inbox import Inbox
 from bot.telegram.inbound.polling import Poller
 from bot.telegram.inbound.route import Route, WebhookUrls
 from bot.telegram.inbound.webhook import Webhook
+from engine.lanes import RedisClient
 from engine.service.core.context import Services
 from testbed.fake_telegram import FakeTelegram
 from testbed.ports import reserve_port
@@ -25,7 +25,7 @@ from testbed.waiting import wait_until
 RunBot = Callable[..., AbstractAsyncContextManager[Settings]]
 
 
-async def wait_until_idle(telegram: FakeTelegram, redis: Redis) -> None:
+async def wait_until_idle(telegram: FakeTelegram, redis: RedisClient) -> None:
     """Wait until the bot has finished all work that it can do now.
 
     A chat shows a message before the bot has recorded that call. So a test calls this before it

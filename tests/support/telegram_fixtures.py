@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any
 
 import pytest
 from pydantic import SecretStr
 
 from bot.cli.process import serve_telegram
+from bot.runtime import startup
 from bot.settings import Settings
 from bot.texts.translations import ENGLISH, TRANSLATIONS
 from testbed.fake_telegram import Chat, FakeTelegram, User
@@ -50,6 +53,8 @@ def run_bot(
     # Publishing the menus in all languages takes 60 calls.
     monkeypatch.setattr("bot.telegram.profile.TRANSLATIONS", {ENGLISH: TRANSLATIONS[ENGLISH]})
     monkeypatch.setattr("bot.telegram.inbound.route._TRIAL_POLL_S", 0)
+    with_fixed_seed = partial(startup.open_services, rng_for=random.Random)
+    monkeypatch.setattr(startup, "open_services", with_fixed_seed)
 
     @asynccontextmanager
     async def run(**changes: Any) -> AsyncIterator[Settings]:

@@ -6,6 +6,8 @@ import pytest
 from redis.asyncio import Redis
 from sqlalchemy import text
 
+from bot.telegram import rate_limiter
+from engine import redis_keys
 from engine.service.core.context import Services
 from engine.service.core.heartbeat import read_processes
 from engine.service.core.metrics import RoomLoad
@@ -13,7 +15,7 @@ from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
 from testbed.room import Room, score_all
 from testbed.rounds import open_database, read_round, start_round, tap
 from testbed.waiting import wait_until
-from tests.bot.running import RunBot
+from tests.bot.running import RunBot, wait_until_idle
 from tests.bot.telegram.guessing import hold_messages, wait_for_scored
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
@@ -49,16 +51,19 @@ async def test_answer_behind_an_outage_of_telegram_is_quiet(
 
 
 async def test_answer_behind_the_limit_of_a_private_chat_is_backlogged(
-    telegram: FakeTelegram, run_bot: RunBot, redis: Redis, ana: User
+    telegram: FakeTelegram, run_bot: RunBot, redis: Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    private = telegram.private(ana)
+    limit = rate_limiter._PRIVATE_LIMIT._replace(window_ms=600_000)
+    monkeypatch.setattr(rate_limiter, "_PRIVATE_LIMIT", limit)
+    private = telegram.private(telegram.user("Ana"))
     async with run_bot() as bot:
-        right, wrong = await start_round(bot, private, ana)
-        await private.send(ana, wrong)
-        await private.wait_for("%👑")
-        await private.send(ana, right)
+        right, wrong = await start_round(bot, private, private.owner)
+        await private.send(private.owner, wrong)
+        await wait_until_idle(telegram, redis)
+        await redis.delete(redis_keys.chat_calls(private.id))  # time passes
+        await private.send(private.owner, right)
         await private.wait_for("cracked it")
-    assert "backlogged" in await count_answers(redis)  # on a busy machine, one may be quiet
+    assert list(await count_answers(redis)) == ["backlogged"]
 
 
 async def test_answer_is_backlogged_during_a_429_and_quiet_after_it(
@@ -81,7 +86,7 @@ async def test_guess_in_a_chat_that_another_process_holds_is_backlogged(
         right, _ = await start_round(bot, group, ana)
         telegram.faults.append(Fault("sendMessage", group, retry_after_s=600))
         await group.send(ana, "/rules")
-        await wait_until(lambda: not telegram.faults, "the chat is held")
+        await wait_until_idle(telegram, redis)
     telegram.limits.refuse(group.id, retry_after_s=0)  # a reveal doesn't wait for the hold
     async with run_bot(calls_per_second=0):
         await group.send(ana, right)
@@ -108,10 +113,9 @@ async def test_winning_guess_is_timed_but_not_the_answers_that_its_reveal_drops(
 ) -> None:
     async with run_bot(calls_per_second=0) as bot:
         right, wrong = await start_round(bot, group, ana)
-        async with hold_messages(redis):
+        async with hold_messages(group.telegram, redis):
             await group.send(ana, wrong)
             await group.send(ana, right)
-            await wait_for_scored(bot, 2)
         await group.wait_for("cracked it")
     assert await count_answers(redis) == {"quiet": 1}
 
@@ -143,7 +147,7 @@ async def test_answer_that_version_0_4_wrote_is_delivered_and_not_timed(
 ) -> None:
     async with run_bot() as bot:
         _, wrong = await start_round(bot, group, ana)
-        async with hold_messages(redis), open_database(bot) as database:
+        async with hold_messages(group.telegram, redis), open_database(bot) as database:
             await group.send(ana, wrong)
             await wait_for_scored(bot, 1)
             async with database.transaction() as sql:

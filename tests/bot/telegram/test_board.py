@@ -16,7 +16,7 @@ from engine import redis_keys
 from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, Fault, Message, User
 from testbed.rounds import live_boards, read_round, start_round, tap
 from testbed.waiting import wait_until
-from tests.bot.running import RunBot
+from tests.bot.running import RunBot, wait_until_idle
 from tests.bot.telegram.guessing import hold_messages, wait_for_scored
 
 pytestmark = [
@@ -86,10 +86,9 @@ async def test_all_guesses_of_a_quick_player_are_answered(
     bot: Settings, redis: Redis, group: Chat, ben: User
 ) -> None:
     guesses = (await open_round(bot, group))[:12]
-    async with hold_messages(redis):
+    async with hold_messages(group.telegram, redis):
         for guess in guesses:
             await group.send(ben, guess)
-        await wait_for_scored(bot, len(guesses))
     board = await group.wait_for(guesses[-1])
     assert all(shows_score(board, guess, ben) for guess in guesses)
 
@@ -115,8 +114,9 @@ async def test_tap_on_a_replaced_board_counts_and_keeps_the_draft(
 
 @pytest.mark.usefixtures("quick_deletions")
 async def test_tapped_guess_brings_the_board_down_after_talk_but_not_too_often(
-    bot: Settings, group: Chat, ana: User, ben: User, monkeypatch: pytest.MonkeyPatch
+    bot: Settings, redis: Redis, group: Chat, ben: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    ana = group.owner
     monkeypatch.setattr(calls, "_MOVE_MS", 600_000)
     await start_round(bot, group, ana)
     (first,) = live_boards(group)
@@ -124,6 +124,7 @@ async def test_tapped_guess_brings_the_board_down_after_talk_but_not_too_often(
     async def guess_by_taps(player: User, label: str) -> None:
         await tap(group, player, *[label] * 4, "Guess")
         await group.wait_for(label * 4)
+        await wait_until_idle(group.telegram, redis)
 
     await talk(group, 3)
     await guess_by_taps(ben, first.labels[0])
@@ -264,13 +265,10 @@ async def test_refresh_leaves_a_groups_last_calls_to_the_reveal_and_the_next_boa
     right, _ = await start_round(bot, group, ana)
     round_ = await read_round(bot, group)
     wrong = reversed(round_.theme.emoji_of(round_.secret))
+    await wait_until_idle(group.telegram, redis)
     await redis.rpush(redis_keys.chat_calls(group.id), *[int(time.time() * 1_000)] * 17)
     await tap(group, ana, *wrong, "Guess")
-
-    async def is_refresh_tried() -> bool:
-        return len(group.sent) > 1 or bool(await redis.exists("emq:{cm.notify}:held"))
-
-    await wait_until(is_refresh_tried, "the refresh is sent or postponed")
+    await wait_until_idle(group.telegram, redis)
     assert len(group.sent) == 1, "the first board was the 18th call of this minute"
     await group.send(ana, right)
     await group.wait_for("cracked it!")

@@ -6,6 +6,7 @@ from itertools import permutations
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
+from redis.asyncio import Redis
 from sqlalchemy import update
 
 from bot.settings import Settings
@@ -13,6 +14,7 @@ from engine.store.tables import rounds
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.rounds import live_boards, open_database, read_round, tap
 from testbed.waiting import wait_until
+from tests.bot.running import wait_until_idle
 from tests.bot.telegram.links import open_from
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
@@ -20,14 +22,15 @@ pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indire
 
 @pytest.mark.usefixtures("quick_deletions")
 async def test_member_solves_the_code_alone_and_the_group_sees_no_spoiler(
-    telegram: FakeTelegram, bot: Settings, group: Chat, ana: User, ben: User
+    telegram: FakeTelegram, bot: Settings, redis: Redis, group: Chat, ben: User
 ) -> None:
+    ana = group.owner
     await group.send(ben, "/today")
     private = telegram.private(ben)
     await open_from(await group.wait_for("a new code every day"), ben, private)
     daily = await read_round(bot, private)
     secret = daily.theme.emoji_of(daily.secret)
-    (absent, *_) = set(daily.theme.emoji_of(daily.keyboard)) - set(secret)
+    absent = min(set(daily.theme.emoji_of(daily.keyboard)) - set(secret))
     toast = await tap(private, ben, secret[1], absent, *secret[2:], "Guess")
     marks = "🟡✖️🟩🟩🟩"
     assert marks in toast
@@ -47,18 +50,21 @@ async def test_member_solves_the_code_alone_and_the_group_sees_no_spoiler(
     standings = await group.wait_for("👑 2 guesses: \u2068Ben")
     assert not any(emoji in shared + standings.text for emoji in secret)
     await group.send_service(ben, {"left_chat_member": ben.to_dict()})
+    await wait_until_idle(telegram, redis)
     await group.send(ana, "/today")
     assert "Ben" not in (await group.wait_for("a new code every day", 3)).text
     telegram.assert_clean()
 
 
 async def test_stranger_who_presses_in_a_public_group_does_not_count_there(
-    telegram: FakeTelegram, bot: Settings, group: Chat, ana: User, ben: User
+    telegram: FakeTelegram, bot: Settings, redis: Redis, group: Chat, ben: User
 ) -> None:
+    ana = group.owner
     await group.send(ana, "/today")
     message = await group.wait_for("a new code every day")
     await group.set_status(telegram.bot, "administrator")
     await group.set_status(ben, "left")
+    await wait_until_idle(telegram, redis)
     private = telegram.private(ben)
     await open_from(message, ben, private)
     daily = await read_round(bot, private)

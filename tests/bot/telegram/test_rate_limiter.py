@@ -1,4 +1,4 @@
-"""Rate limits and priorities of Bot API calls. The Redis clock keeps running in these tests."""
+"""Rate limits and priorities of Bot API calls."""
 
 from __future__ import annotations
 
@@ -18,20 +18,34 @@ from testbed.waiting import TIMEOUT_S, wait_until
 
 _PRIVATE = ChatLocation(1, is_private=True)
 _NEVER_MS = 600_000
+_NOW_MS = 1_000_000_000
+_STOP_THE_CLOCK = """local function call(command, key, ...)
+  if command == 'TIME' then return { 0, redis.call('GET', 'now_ms') * 1000 } end
+  if command == 'PEXPIRE' then return redis.call(command, key, math.max(..., 60000)) end
+  return redis.call(command, key, ...)
+end"""
 
 
 @pytest.fixture
-def limiter(redis: Redis) -> RateLimiter:
+async def stopped_clock(redis: Redis, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the scripts read their time from the key ``now_ms``, and keep keys for a minute."""
+    load_script = rate_limiter._load_script
+
+    def load_with_stopped_clock(name: str) -> str:
+        return load_script(name).replace("local call = redis.call", _STOP_THE_CLOCK)
+
+    monkeypatch.setattr(rate_limiter, "_load_script", load_with_stopped_clock)
+    await redis.set("now_ms", _NOW_MS)
+
+
+@pytest.fixture
+def limiter(redis: Redis, stopped_clock: None) -> RateLimiter:  # noqa: ARG001 - must come first
     """The default: no global limit."""
     return RateLimiter(redis, None)
 
 
 def group(number: int) -> ChatLocation:
     return ChatLocation(-1_002_000_000_000 - number)
-
-
-def now_ms() -> int:
-    return int(time.time() * 1_000)
 
 
 async def count_burst(limiter: RateLimiter, priority: Priority) -> int:
@@ -42,25 +56,16 @@ async def count_burst(limiter: RateLimiter, priority: Priority) -> int:
     return count
 
 
-async def age_calls(redis: Redis, age_ms: int) -> None:
-    """Make the calls of group 0 older."""
-    key = redis_keys.chat_calls(group(0).chat_ref)
-    times_ms = [int(time_ms) - age_ms for time_ms in await redis.lrange(key, 0, -1)]
-    await redis.delete(key)
-    await redis.rpush(key, *times_ms)
-
-
 async def call_greedily(limiter: RateLimiter, redis: Redis, priority: Priority) -> list[int]:
-    """Make 60 calls in group 0, and skip the waits. Return their times, with the skipped waits."""
+    """Make 60 calls in group 0, and skip the waits. Return their times."""
     times_ms: list[int] = []
-    skipped_ms = 0
+    now_ms = _NOW_MS
     while len(times_ms) < 60:
         if wait := await limiter.reserve_call(group(0), priority):
-            await age_calls(redis, wait.delay_ms)
-            skipped_ms += wait.delay_ms
+            now_ms = await redis.incrby("now_ms", wait.delay_ms)
             continue
         async with limiter.calling(group(0), priority):
-            times_ms.append(now_ms() + skipped_ms)
+            times_ms.append(now_ms)
     return times_ms
 
 
@@ -73,7 +78,7 @@ def find_shortest_span_ms(times_ms: list[int], count: int) -> int:
 async def record_responses(redis: Redis, count: int) -> None:
     """Pretend that ``count`` calls, and no others, have just ended."""
     await redis.delete(redis_keys.RECENT_CALLS)
-    counts_until_ms = now_ms() + 1_000
+    counts_until_ms = _NOW_MS + 1_000
     await redis.zadd(redis_keys.RECENT_CALLS, {str(it): counts_until_ms for it in range(count)})
 
 
@@ -127,11 +132,11 @@ async def test_private_chat_gets_a_call_a_second_after_the_last_response(
 ) -> None:
     assert await limiter.reserve_call(_PRIVATE, Priority.ANSWER) is None
     async with limiter.calling(_PRIVATE, Priority.ANSWER):
-        await redis.lset(redis_keys.chat_calls(1), 0, str(now_ms() - 5_000))  # a slow call
+        await redis.incrby("now_ms", 5_000)  # a slow call
     wait = await limiter.reserve_call(_PRIVATE, Priority.REVEAL)
     assert wait is not None
     assert wait.is_chat_limit
-    assert wait.delay_ms <= 1_000
+    assert wait.delay_ms == 1_000
 
 
 async def test_call_rejected_for_its_content_does_not_count(limiter: RateLimiter) -> None:
@@ -140,9 +145,10 @@ async def test_call_rejected_for_its_content_does_not_count(limiter: RateLimiter
         await limiter.refund_call(_PRIVATE)
 
 
+@pytest.mark.usefixtures("stopped_clock")
 async def test_clock_set_back_does_not_delay_chats(redis: Redis) -> None:
     limiter = RateLimiter(redis, 28)
-    an_hour_later_ms = now_ms() + 3_600_000
+    an_hour_later_ms = _NOW_MS + 3_600_000
     await redis.rpush(redis_keys.chat_calls(group(0).chat_ref), *[an_hour_later_ms] * 20)
     await redis.zadd(redis_keys.RECENT_CALLS, {str(it): an_hour_later_ms for it in range(28)})
     async with asyncio.timeout(TIMEOUT_S):
@@ -171,7 +177,7 @@ async def test_processes_share_the_operators_bound_and_the_bulk_limit_despite_va
         assert await limiter.reserve_call(group(number), priority) is None
         async with limiter.calling(group(number), priority):
             await asyncio.sleep(0.3 if number < rate else 0)  # the network gets faster
-            received_ms.append(now_ms())
+            received_ms.append(time.time_ns() // 1_000_000)
 
     await asyncio.gather(*map(call, range(2 * rate)))
     assert find_shortest_span_ms(received_ms, rate + 1) >= 1_000
@@ -187,6 +193,7 @@ async def test_answers_do_not_wait_for_digests(limiter: RateLimiter) -> None:
     await asyncio.gather(sending, return_exceptions=True)
 
 
+@pytest.mark.usefixtures("stopped_clock")
 async def test_each_priority_leaves_a_scarce_call_to_the_next_higher_one(redis: Redis) -> None:
     limiter = RateLimiter(redis, 28)
     refreshes = [limiter.reserve_call(group(number), Priority.REFRESH) for number in range(40)]
@@ -217,6 +224,7 @@ async def test_call_passes_the_line_only_if_calls_are_left_for_the_whole_line(
     assert await asyncio.gather(*waiting) == [None, None]
 
 
+@pytest.mark.usefixtures("stopped_clock")
 async def test_starving_refresh_gets_the_priority_of_an_answer(
     redis: Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -258,7 +266,7 @@ async def test_small_share_of_refused_chats_does_not_slow_down_a_big_bot(
 async def test_chats_refused_over_ten_seconds_ago_do_not_slow_the_bot_down(
     limiter: RateLimiter, redis: Redis
 ) -> None:
-    refused_ms = now_ms() - 11_000
+    refused_ms = _NOW_MS - 11_000
     await redis.zadd(redis_keys.REFUSED_CHATS, {str(it): refused_ms for it in range(90)})
     await refuse(limiter, [0])
     assert await read_slowdown(redis) is None

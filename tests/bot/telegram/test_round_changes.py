@@ -20,12 +20,16 @@ from engine.service.workers import delivery
 from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, Fault, User
 from testbed.rounds import live_boards, read_round, start_round
 from testbed.waiting import wait_until
-from tests.bot.telegram.guessing import are_updates_handled, hold_messages, wait_for_scored
+from tests.bot.running import wait_until_idle
+from tests.bot.telegram.guessing import hold_messages, wait_for_scored
 
 pytestmark = [
     pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True),
     pytest.mark.usefixtures("large_burst", "quick_deletions"),
 ]
+
+_STRETCH = 100
+"""Delays last this many times longer, so that only the test ends them."""
 
 
 async def skip_resend_delay(services: Services) -> int:
@@ -44,6 +48,7 @@ def lose_sends(chat: Chat, times: int) -> None:
 
 async def end_without_reveal(services: Services, bot: Settings, chat: Chat) -> Message:
     """End the round like a process that is killed before it enqueues the reveal."""
+    await wait_until_idle(chat.telegram, services.redis)
     round_ = await read_round(bot, chat)
     async with unit_of_work(services) as work:
         return await end_round(work, round_, "ended")
@@ -81,20 +86,22 @@ async def test_lost_result_of_the_daily_is_sent_again(
 
 
 async def test_unconfirmed_reveal_is_sent_five_times_over_a_minute(
-    services: Services, bot: Settings, group: Chat, ana: User
+    services: Services, bot: Settings, group: Chat, ana: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    stretched_ms = [_STRETCH * delay_ms for delay_ms in delivery._RESEND_DELAYS_MS]
+    monkeypatch.setattr(delivery, "_RESEND_DELAYS_MS", stretched_ms)
     right, _ = await start_round(bot, group, ana)
+    await wait_until_idle(group.telegram, services.redis)
     group.telegram.faults.append(Fault("sendMessage", group, times=99, drops=True))
-    started_ms = services.clock.now_ms()
     await group.send(ana, right)
     skipped_ms = 0
-    for attempt in range(2, 5):
+    for attempt in range(1, 5):
         await group.wait_for("cracked it", attempt)
         assert live_boards(group)
         skipped_ms += await skip_resend_delay(services)
     await wait_until(lambda: not live_boards(group), "the bot has given up")
     assert sum("cracked it" in sent.text for sent in group.sent) == 5
-    assert services.clock.now_ms() + skipped_ms - started_ms > 60_000
+    assert skipped_ms / _STRETCH > 60_000
 
 
 async def test_later_messages_neither_wait_for_a_resend_nor_hasten_it(
@@ -115,14 +122,17 @@ async def test_press_removes_a_spare_board_after_its_round_but_a_forged_press_re
     bot: Settings, redis: Redis, group: Chat, ana: User
 ) -> None:
     right, _ = await start_round(bot, group, ana)
+    await wait_until_idle(group.telegram, redis)
     (board,) = live_boards(group)
     await (await group.press(ana, board, data=f"m{'0' * 11}")).answer
+    await wait_until_idle(group.telegram, redis)
     assert not await redis.exists(redis_keys.DELETIONS)
     assert not board.is_deleted
     spare = group.create_message(group.telegram.bot, board.text)
     spare.keyboard = board.keyboard
     await group.send(ana, right)
     await group.wait_for("cracked it")
+    await wait_until_idle(group.telegram, redis)
     await group.press(ana, spare, "Mine")
     await wait_until(lambda: not live_boards(group), "both boards are deleted")
 
@@ -136,7 +146,7 @@ async def test_late_messages_leave_the_next_round_its_board_and_its_answers(
     reveal = await end_without_reveal(services, bot, group)
     _, wrong = await start_round(bot, group, ana)
     await wait_until(lambda: len(live_boards(group)) == 1, "the first board is gone")
-    async with hold_messages(redis):
+    async with hold_messages(group.telegram, redis):
         await group.send(ben, wrong)
         await wait_for_scored(bot, 1)
         await send_late(services, bot, group, reveal, ending)
@@ -155,7 +165,7 @@ async def test_reveal_drops_earlier_scores_but_not_the_answer_to_a_late_guess(
     scored = GuessResult(guess, "scored", round=round_id)
     late = GuessResult(replace(guess, name="Olga"), "late", round=round_id)
     reveal = await end_without_reveal(services, bot, group)
-    async with hold_messages(redis):
+    async with hold_messages(group.telegram, redis):
         await send_late(services, bot, group, scored, late, reveal)
     answer = await group.wait_for("a moment too late")
     assert "Olga" in answer.text
@@ -171,9 +181,9 @@ async def test_late_reveal_does_not_delete_the_next_board(
     board = live_boards(group)[-1]
     await send_late(services, bot, group, reveal)
     await group.wait_for("The round was stopped")
-    await group.send(ana, "/rules")
-    await group.wait_for("The rules")
+    await wait_until_idle(group.telegram, redis)
     assert await (await group.press(ana, board, board.labels[0])).answer
+    await wait_until_idle(group.telegram, redis)
 
     async def is_all_deleted() -> bool:
         return not await redis.exists(redis_keys.DELETIONS)
@@ -187,12 +197,11 @@ async def test_late_reveal_appears_under_the_post_of_its_own_round(
     redis: Redis, group: Chat, ana: User
 ) -> None:
     post, next_post = [await group.send(AUTO_FORWARD, "News") for _ in range(2)]
-    async with hold_messages(redis):
+    async with hold_messages(group.telegram, redis):
         for reply_to in (None, post):
             await group.send(ana, "/newgame", reply_to=reply_to)
             await group.send(ana, "/endgame")
         await group.send(ana, "/newgame", reply_to=next_post)
-        await wait_until(lambda: are_updates_handled(group, redis), "the next round is open")
     await group.wait_for("The round was stopped", 2)
     in_group, under_post = [each.message for each in group.sent if "was stopped" in each.text]
     assert in_group not in group.list_comments(next_post)
@@ -207,11 +216,10 @@ async def test_guess_at_the_daily_stays_off_the_next_board(
     await wait_until(lambda: live_boards(private), "the daily is open")
     daily = await read_round(bot, private)
     guess = "".join(daily.theme.emoji_of(daily.secret[::-1]))
-    async with hold_messages(redis):
+    async with hold_messages(telegram, redis):
         await private.send(ana, guess)
         await wait_for_scored(bot, 1)
         await private.send(ana, "/newgame")
-        await wait_until(lambda: are_updates_handled(private, redis), "the round is open")
     board = await private.wait_for("I hid a code")
     assert "Round 2" in board.text
     answer = await private.wait_for(guess)

@@ -6,7 +6,6 @@ To test a new rule, add a situation and its rows to ``RULES``.
 from __future__ import annotations
 
 import asyncio
-import socket
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, replace
@@ -14,21 +13,19 @@ from typing import Any, Final, Literal, NamedTuple
 
 import pytest
 from redis.asyncio import Redis
-from sqlalchemy import select
 
 from bot.settings import Settings
 from bot.telegram import callback_data
 from bot.telegram.callback_data import AddEmoji, RunCommand, SubmitGuess
 from bot.telegram.links import miniapp_link
 from bot.texts.render import Renderer
-from engine.store.tables import outbox
 from testbed.fake_telegram import Chat, FakeTelegram, Message, User
 from testbed.fake_telegram.chats import Member, Status
 from testbed.http_client import open_http
-from testbed.rounds import open_database, read_round
-from testbed.waiting import TIMEOUT_S, wait_until
-from tests.bot.running import RunBot
-from tests.bot.telegram.guessing import are_updates_handled, open_menu
+from testbed.rounds import read_round
+from testbed.waiting import TIMEOUT_S
+from tests.bot.running import RunBot, choose_public_address, wait_until_idle
+from tests.bot.telegram.guessing import open_menu
 from tests.bot.telegram.links import launch_data
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
@@ -46,18 +43,7 @@ class Scene:
     player: User
 
     async def settle(self) -> None:
-        """Wait until the bot has handled, scored and sent everything."""
-        async with open_database(self.bot) as database:
-
-            async def is_idle() -> bool:
-                if not await are_updates_handled(self.chat, self.redis):
-                    return False
-                if await self.redis.exists("emq:{cm}:jobs"):
-                    return False
-                async with database.reading() as sql:
-                    return (await sql.execute(select(outbox.c.id))).first() is None
-
-            await wait_until(is_idle, "the bot is idle", poll_ms=20)
+        await wait_until_idle(self.chat.telegram, self.redis)
 
     async def command(self, text: str, reply_to: Message | None = None) -> None:
         await self.chat.send(self.chat.owner, text, reply_to=reply_to)
@@ -260,11 +246,13 @@ PATHS: Final = {"typing": by_typing, "button": by_button, "mini_app": by_mini_ap
 
 
 def list_cases() -> list[Any]:
+    """A refused action changes nothing, so one case tries it on all paths."""
     cases = []
     for rule in RULES:
-        for path in rule.paths.split():
-            name = f"{rule.situation.__name__}-{rule.action.lstrip('/')}-{path}"
-            cases.append(pytest.param(rule, path, id=name))
+        paths_by_case = rule.paths.split() if rule.post else [rule.paths]
+        for paths in paths_by_case:
+            name = "-".join([rule.situation.__name__, rule.action.lstrip("/"), *paths.split()])
+            cases.append(pytest.param(rule._replace(paths=paths), id=name))
     return cases
 
 
@@ -281,28 +269,30 @@ async def scene(
     telegram.has_mini_app = True
     ben = telegram.user("Ben", language_code="en")
     forum = telegram.supergroup("Forum", ana, ben, is_forum=True)
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
-    async with run_bot(listen=address, public_url=f"http://{address}", calls_per_second=0) as bot:
+    async with run_bot(calls_per_second=0, **choose_public_address()) as bot:
         yield Scene(bot, redis, forum, ben)
 
 
-@pytest.mark.parametrize(("rule", "path"), list_cases())
-async def test_rule_holds_on_every_path(scene: Scene, rule: Rule, path: str) -> None:
+@pytest.mark.parametrize("rule", list_cases())
+async def test_rule_holds_on_every_path(scene: Scene, rule: Rule) -> None:
     if rule.was_admin:
         scene.chat.members[scene.player.id] = Member(scene.player, "administrator")
     await scene.command("/newgame")
     if rule.action == "/newgame":
         await scene.command("/endgame")  # now the bot has cached the list of admins
     await rule.situation(scene)
-    seen = len(scene.chat.sent)
+    for path in rule.paths.split():
+        await check_path(scene, rule, path)
 
+
+async def check_path(scene: Scene, rule: Rule, path: str) -> None:
+    seen = len(scene.chat.sent)
     answer = await PATHS[path](scene, rule.action)
     await scene.settle()
 
     posts = "\n".join(sent.text for sent in scene.chat.sent[seen:])
     expected_post = rule.post or (rule.typed if path == "typing" else "")
-    assert expected_post in posts
+    assert expected_post in posts, path
     assert bool(posts) == bool(expected_post), posts
     if path != "typing":
-        assert rule.refusal in answer
+        assert rule.refusal in answer, path

@@ -7,8 +7,8 @@ from bot.texts.render import Renderer
 from engine import redis_keys
 from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, User
 from testbed.waiting import wait_until
-from tests.bot.running import RunBot
-from tests.bot.telegram.guessing import are_updates_handled, hold_messages
+from tests.bot.running import RunBot, wait_until_idle
+from tests.bot.telegram.guessing import hold_messages
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 
@@ -22,8 +22,7 @@ async def test_add_to_a_group_welcomes_it_unless_that_just_happened(
     await group.set_status(telegram.bot, "member")
     await group.wait_for("Welcome")
     await group.send(ana, ADD_TO_GROUP)
-    await group.send(ana, "/rules")
-    await group.wait_for("The rules")
+    await wait_until_idle(telegram, redis)
     assert sum("Welcome" in sent.text for sent in group.sent) == 1
     await redis.delete(redis_keys.recent_welcome(group.id, 0))  # a minute passes
     await group.send(ana, ADD_TO_GROUP)
@@ -110,9 +109,8 @@ async def test_links_that_wait_together_each_appear_under_their_own_post(
     post, *other_posts = [await group.send(AUTO_FORWARD, "News") for _ in range(3)]
     await group.send(ana, "/newgame", reply_to=post)
     await group.wait_for("Round 1")
-    async with hold_messages(redis):
+    async with hold_messages(group.telegram, redis):
         commands = [await group.send(ana, "/board", reply_to=other) for other in other_posts]
-        await wait_until(lambda: are_updates_handled(group, redis), "both are refused")
     for number, command in enumerate(commands, 1):
         await group.wait_for("but not under this post", number)
         assert group.sent[number].message.reply_to is command
@@ -130,13 +128,14 @@ async def test_group_is_offered_no_button_for_a_board_that_may_be_too_young_to_m
 
 @pytest.mark.usefixtures("bot")
 async def test_button_from_before_a_migration_says_that_it_no_longer_works(
-    telegram: FakeTelegram, ana: User
+    telegram: FakeTelegram, redis: Redis, ana: User
 ) -> None:
     small = telegram.group("Small", ana)
     await small.send(ana, "/start")
     welcome = await small.wait_for("Welcome")
     await small.send(ana, "/newgame")
     await small.wait_for("Round 1")
+    await wait_until_idle(telegram, redis)
     large = await small.migrate()
     await wait_until(lambda: any("Round 1" in sent.text for sent in large.sent), "it has moved")
     press = await small.press(ana, welcome, "▶ Play")

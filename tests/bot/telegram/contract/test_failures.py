@@ -9,7 +9,6 @@ import asyncio
 import json
 import logging
 import re
-import socket
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack
@@ -24,7 +23,7 @@ from engine.retries import summarize_error
 from engine.service.core.context import Services
 from testbed.fake_telegram import Call, Chat, FakeTelegram, Fault
 from testbed.waiting import wait_until
-from tests.bot.running import RunBot
+from tests.bot.running import RunBot, choose_public_address
 from tests.bot.telegram.contract import scenarios
 from tests.bot.telegram.contract.scenarios import Case, Count, Shared
 from tests.bot.telegram.contract.sources import find_used_methods
@@ -222,10 +221,8 @@ async def test_bot_recovers_from_each_failure_of_each_method(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     assert {method for method, _, _ in _IN_CHATS + _ON_THEIR_OWN} == find_used_methods()
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
     async with (
-        run_bot(listen=address, public_url=f"http://{address}", calls_per_second=10_000) as bot,
+        run_bot(calls_per_second=10_000, **choose_public_address()) as bot,
         aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0)) as session,
     ):
         await wait_until(lambda: telegram.descriptions, "the menus are published")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import socket
 import sys
 from collections.abc import AsyncIterator
 from dataclasses import asdict
@@ -28,7 +27,7 @@ from testbed.miniapp import MiniAppClient
 from testbed.rounds import live_boards, read_round, start_round, tap
 from testbed.waiting import wait_until
 from tests.bot.cli.findings import Lines
-from tests.bot.running import RunBot
+from tests.bot.running import RunBot, choose_public_address
 from tests.bot.telegram.contract.sources import find_used_methods
 from tests.bot.telegram.guessing import choose, open_menu
 from tests.bot.telegram.links import launch_data, open_from
@@ -188,9 +187,7 @@ async def test_calls_results_and_updates_match_aiograms_models(
 
     telegram.on_call = record_call
     telegram.updates.on_delivery = record_update
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
-    await play(telegram, run_bot, listen=address, public_url=f"http://{address}")
+    await play(telegram, run_bot, **choose_public_address())
     await redis.delete(redis_keys.REPORTED_ALERTS)
     await play(telegram, run_bot)
 
