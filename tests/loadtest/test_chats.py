@@ -3,6 +3,9 @@ import asyncio
 import pytest
 
 from loadtest.chats import Deliveries, Room
+from loadtest.observer import open_observer
+from loadtest.options import parse_options
+from loadtest.simulator import Simulator
 from testbed.fake_telegram import FakeTelegram, Fault
 from tests.bot.running import RunBot
 
@@ -33,3 +36,14 @@ async def test_round_opens_even_if_the_simulator_stalls(
     async with run_bot(), asyncio.timeout(30):
         await room.open_round()
         assert await room.guess()
+
+
+@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+async def test_observer_sees_the_topics_whose_rounds_open_late(
+    telegram: FakeTelegram, run_bot: RunBot, redis_url: str, migrated_database_url: str
+) -> None:
+    (plan,) = parse_options(["--scenario", "forum", "--rooms", "1"]).plans
+    async with run_bot(), open_observer(redis_url, migrated_database_url) as observer:
+        await Simulator(plan, telegram, None, observer).open_rounds()
+        assert await observer.count_updates() == 0
+        assert len(observer._flooded) == 3, "a forum gets three open rounds"
