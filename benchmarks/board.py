@@ -100,7 +100,7 @@ async def _play(installation: Installation, duration_s: int) -> dict[_Kind, _Res
     results = {kind: _Results() for kind in _KINDS}
     async with FakeTelegram() as telegram:
         await asyncio.to_thread(installation.configure, telegram.url, telegram.token)
-        await asyncio.to_thread(installation.start, "up")
+        await installation.start("up")
         database = Database(installation.database_url)
         async with asyncio.TaskGroup() as tasks:
             groups = [_Group(telegram, kind, results[kind]) for kind in _KINDS * _GROUPS]

@@ -90,7 +90,7 @@ async def _start(installation: Installation) -> AsyncIterator[_Version]:
     ):
         await asyncio.to_thread(installation.configure, telegram.url, telegram.token, **settings)
         for name in ("bot", "worker"):
-            await asyncio.to_thread(installation.start, name)
+            await installation.start(name)
         version = _Version(installation, telegram, database, redis)
         await version.warm_up()
         yield version

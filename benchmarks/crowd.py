@@ -243,7 +243,7 @@ async def open_crowd(
         telegram.has_mini_app = True
         await asyncio.to_thread(installation.configure, telegram.url, telegram.token, **settings)
         for name in process_names:
-            await asyncio.to_thread(installation.start, name)
+            await installation.start(name)
         owners = await open_rounds(telegram, services.database, groups)
         players = await _add_players(owners)
         await telegram.updates.wait_until_acknowledged()

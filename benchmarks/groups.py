@@ -79,7 +79,7 @@ async def _run_processes(
     with open_installation(database) as installation:
         await asyncio.to_thread(installation.configure, telegram.url, telegram.token)
         for name in names:
-            await asyncio.to_thread(installation.start, name)
+            await installation.start(name)
         yield
         for name in names:
             installation.kill(name)  # a shutdown would first send the answers that wait

@@ -54,7 +54,7 @@ async def _play(installation: Installation) -> dict[str, float]:
         await asyncio.to_thread(
             installation.configure, telegram.url, telegram.token, DATABASE_URL=url
         )
-        await asyncio.to_thread(installation.start, "up")
+        await installation.start("up")
         chat = telegram.supergroup("Room", telegram.user("Ana"))
         _, wrong = await start_round(settings, chat, chat.owner)
         waits_s = {_SILENCE: await _guess_during_silence(chat, wrong, proxy, url)}

@@ -46,7 +46,7 @@ async def _play(installation: Installation, processes: Sequence[str]) -> dict[st
     async with FakeTelegram() as telegram:
         await asyncio.to_thread(installation.configure, telegram.url, telegram.token)
         for name in processes:
-            await asyncio.to_thread(installation.start, name)
+            await installation.start(name)
         async with open_services(settings, installation.valkey.url, url) as services:
             chats = {}
             for weight in _WEIGHTS:

@@ -93,7 +93,7 @@ async def _tap(installation: Installation, ports: Sequence[int], partitions: int
     async with FakeTelegram(is_unlimited=True) as telegram:
         await asyncio.to_thread(installation.configure, telegram.url, telegram.token, **settings)
         for name in ("bot", "worker"):
-            await asyncio.to_thread(installation.start, name)
+            await installation.start(name)
         database = Database(installation.database_url)
         players = await open_rounds(telegram, database, _ROOMS)
         await database.close()

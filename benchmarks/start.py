@@ -100,7 +100,7 @@ class _Rooms:
     async def measure_start(self) -> _Start:
         due = await self._make_round_due()
         began_at = time.perf_counter()
-        await asyncio.to_thread(self._installation.start, "up")
+        await self._installation.start("up")
         ready_at = time.perf_counter()
         ends_s = [await self._time_end(due)]
         while len(ends_s) < _MIN_ENDS or not await self._has_limits():

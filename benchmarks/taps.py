@@ -88,7 +88,7 @@ async def _run_up(python: str, telegram: FakeTelegram, home: Path) -> AsyncItera
     installation.database_url = f"sqlite:///{home}/codemojex.sqlite"
     with installation.valkey:
         await asyncio.to_thread(installation.configure, telegram.url, telegram.token)
-        await asyncio.to_thread(installation.start, "up")
+        await installation.start("up")
         try:
             yield
         finally:

@@ -15,7 +15,7 @@ from benchmarks.crowd import read_known_round
 from benchmarks.processes import open_installation
 from engine.store.database import Database
 from testbed.fake_telegram import FakeTelegram, Message, User
-from testbed.installation import Installation, find_baseline_python
+from testbed.installation import find_baseline_python
 from testbed.rounds import list_keys, live_boards
 from testbed.waiting import wait_until
 
@@ -37,16 +37,12 @@ async def run_up(python: str) -> AsyncIterator[tuple[FakeTelegram, Database]]:
         installation.python = python
         database = Database(installation.database_url)
         async with FakeTelegram() as telegram:
-            await asyncio.to_thread(_start, installation, telegram)
+            await asyncio.to_thread(installation.configure, telegram.url, telegram.token)
+            await installation.start("up")
             yield telegram, database
             installation.kill("up")  # a shutdown would first send the answers that wait in line
             await database.close()
             telegram.assert_clean()
-
-
-def _start(installation: Installation, telegram: FakeTelegram) -> None:
-    installation.configure(telegram.url, telegram.token)
-    installation.start("up")
 
 
 @dataclass(slots=True)

@@ -17,6 +17,7 @@ from sqlalchemy import select
 
 from bot.settings import Settings, load_settings
 from engine.store.tables import guesses
+from migrations.run import upgrade
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.http_client import open_http
 from testbed.installation import PORT, Installation
@@ -34,23 +35,27 @@ _SETTINGS: Final = {
 
 @asynccontextmanager
 async def open_drill(
-    home: Path, redis_url: str, *, partitions: int, chats: int
+    home: Path, redis_url: str, database_url: str, *, partitions: int, chats: int, workers: int
 ) -> AsyncIterator[Drill]:
-    """Start a bot and two workers, and open the rounds."""
+    """Migrate the database, start a bot and its workers, and open the rounds."""
     variables = _SETTINGS | {"REDIS_URL": redis_url, "CODEMOJEX_PARTITIONS": str(partitions)}
-    with Installation(home, is_durable=False) as installation:
-        async with FakeTelegram(is_unlimited=True) as telegram:
-            installation.configure(telegram.url, telegram.token, **variables)
-            names = ("bot", "worker 1", "worker 2")
-            await asyncio.gather(*(asyncio.to_thread(installation.start, name) for name in names))
-            database = {"database_url": SecretStr(installation.database_url)}
-            settings = load_settings().model_copy(update=database)
+    settings = load_settings().model_copy(update={"database_url": SecretStr(database_url)})
+    async with open_database(settings) as database:
+        await upgrade(database)
+    installation = Installation(home)
+    installation.database_url = database_url
+    names = ["bot", *(f"worker {number}" for number in range(workers))]
+    async with FakeTelegram(is_unlimited=True) as telegram:
+        installation.set_environment(telegram.url, telegram.token, **variables)
+        try:
+            await asyncio.gather(*map(installation.start, names))
             players = [_Player(telegram, number) for number in range(chats)]
             await asyncio.gather(*(player.open_round(settings) for player in players))
             yield Drill(settings, players)
             await wait_until(_is_ready, "the bot reports that it is ready", poll_ms=100)
+        finally:
             await asyncio.to_thread(installation.stop)
-            telegram.assert_clean()
+        telegram.assert_clean()
 
 
 async def _is_ready() -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import signal
 import subprocess
@@ -12,7 +13,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final, Self
 
-from bot.runtime.valkey import EmbeddedValkey
+from bot.runtime.valkey import EmbeddedValkey, end_with_this_process
 from testbed.ports import reserve_port
 from testbed.servers.postgres import PostgresServer
 
@@ -66,7 +67,18 @@ class Installation:
         self._stack.close()
 
     def configure(self, telegram_url: str, token: str, **settings: str) -> None:
-        """Set the environment of the processes, and migrate the database."""
+        """Set the environment of the processes, and run their version's migrations."""
+        self.set_environment(telegram_url, token, **settings)
+        subprocess.run(
+            self._command("migrate"),
+            cwd=self.home,  # the project's directory may have settings in .env
+            env=self._environment,
+            check=True,
+            stdout=subprocess.DEVNULL,
+        )
+
+    def set_environment(self, telegram_url: str, token: str, **settings: str) -> None:
+        """Like ``configure``, for a database that is already migrated."""
         inherited = {
             name: value for name, value in os.environ.items() if not name.startswith("CODEMOJEX_")
         }
@@ -77,16 +89,12 @@ class Installation:
             "DATABASE_URL": self.database_url,
             **settings,
         }
-        subprocess.run(
-            self._command("migrate"),
-            cwd=self.home,  # the project's directory may have settings in .env
-            env=self._environment,
-            check=True,
-            stdout=subprocess.DEVNULL,
-        )
 
-    def start(self, name: str) -> None:
-        """Start ``up``, ``bot``, ``SECOND_BOT`` or a worker, and return once it is ready."""
+    async def start(self, name: str) -> None:
+        """Start ``up``, ``bot``, ``SECOND_BOT`` or a worker, and return once it is ready.
+
+        The process ends with this one, even if this one is killed.
+        """
         log = self.home / f"{name}.log"
         environment = self._environment
         command = name
@@ -98,10 +106,11 @@ class Installation:
             environment = environment | {"CODEMOJEX_LISTEN": "127.0.0.1:0"}
         with log.open("ab") as output:
             seen = output.tell()
-            self.processes[name] = subprocess.Popen(
-                self._command(command),
+            self.processes[name] = subprocess.Popen(  # noqa: ASYNC220 - it outlives the event loop
+                end_with_this_process(*self._command(command)),
                 cwd=self.home,
                 env=environment,
+                stdin=subprocess.PIPE,
                 stdout=output,
                 stderr=output,
                 start_new_session=True,
@@ -112,12 +121,11 @@ class Installation:
                 raise RuntimeError(
                     f"{name} did not start; its log ends: {log.read_text()[-2_000:]}"
                 )
-            time.sleep(0.01)
+            await asyncio.sleep(0.01)
 
     def kill(self, name: str) -> None:
-        """Kill a process."""
         self.processes[name].kill()
-        self.processes[name].wait()
+        self.processes[name].communicate()
 
     def restart_valkey(self) -> None:
         """Kill Valkey, and start it again with its data. This changes its address."""

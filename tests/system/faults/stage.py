@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import io
-import socket
 from collections.abc import AsyncIterator, Awaitable
 from contextlib import asynccontextmanager, redirect_stdout
 from dataclasses import dataclass, field
@@ -19,6 +18,7 @@ from bot.cli.process import serve_telegram
 from engine.store.database import Database
 from engine.store.tables import installation, metadata
 from testbed.fake_telegram import FakeTelegram
+from testbed.ports import reserve_port
 from tests.bot.running import make_settings
 from tests.system.faults.calls import Calls
 from tests.system.faults.clock import Clock
@@ -146,8 +146,7 @@ async def _delete_rows(database: Database) -> None:
 @asynccontextmanager
 async def open_stage(servers: Servers, *, is_polling: bool) -> AsyncIterator[Stage]:
     """Run the bot and its workers in this process, like ``codemojex up``."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
+    address = f"127.0.0.1:{reserve_port()}"
     changes: dict[str, Any] = {
         "database_url": SecretStr(servers.database_url),
         "database_pool": 2,  # a fault may close all connections, and new ones are expensive

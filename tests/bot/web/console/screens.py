@@ -67,7 +67,7 @@ async def photograph(installation: Installation) -> None:
         telegram.round_trip_ms = ROUND_TRIP_MS
         listen = f"127.0.0.1:{PORT}"
         installation.configure(telegram.url, telegram.token, CODEMOJEX_LISTEN=listen)
-        await asyncio.to_thread(installation.start, "up")
+        await installation.start("up")
         bot = Settings.model_construct(
             telegram_token=SecretStr(telegram.token),
             database_url=SecretStr(installation.database_url),

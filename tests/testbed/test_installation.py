@@ -1,0 +1,29 @@
+import asyncio
+import os
+import sys
+from pathlib import Path
+
+from testbed.waiting import is_running, wait_until
+
+OWNER = """
+import asyncio, pathlib
+from testbed.installation import Installation
+installation = Installation(pathlib.Path.cwd())
+installation.program = ["-c", "import os, time; print(os.getpid(), flush=True); time.sleep(600)"]
+asyncio.run(installation.start("bot"))
+"""
+
+
+async def test_process_that_is_still_starting_ends_when_its_owner_is_killed(tmp_path: Path) -> None:
+    log = tmp_path / "bot.log"
+    owner = await asyncio.create_subprocess_exec(
+        sys.executable,
+        "-c",
+        OWNER,
+        cwd=tmp_path,
+        env=os.environ | {"PYTHONPATH": str(Path(__file__).parents[2])},
+    )
+    pid = int(await wait_until(lambda: log.exists() and log.read_text(), "the process runs"))
+    owner.kill()
+    await owner.wait()
+    await wait_until(lambda: not is_running(pid), "the process has ended")
