@@ -14,6 +14,8 @@ from testbed.servers.tools import provide_chromium, require
 from testbed.waiting import TIMEOUT_S
 
 PHONE: Final[dict[str, Any]] = {"viewport": {"width": 390, "height": 844}, "has_touch": True}
+_ARGUMENTS: Final = ["--disable-gpu", "--disable-software-rasterizer"]
+"""Emulating a graphics card costs CPU time."""
 
 
 @asynccontextmanager
@@ -24,7 +26,7 @@ async def open_browser() -> AsyncIterator[Browser]:
         # Playwright's driver needs the variables too, and passes them on to the browser.
         with patch.dict(os.environ, chromium.environment):
             playwright = await stack.enter_async_context(async_playwright())
-        browser = await playwright.chromium.launch(executable_path=chromium.path)
+        browser = await playwright.chromium.launch(executable_path=chromium.path, args=_ARGUMENTS)
         try:
             yield browser
         finally:
@@ -41,8 +43,11 @@ class Player:
 
     @classmethod
     async def open(cls, browser: Browser, address: str, **device: Any) -> Player:
-        """Open the Mini App, on a phone screen by default, and wait for the room to load."""
-        options = PHONE | {"timezone_id": "UTC"} | device
+        """Open the Mini App, on a phone screen by default, and wait for the room to load.
+
+        Animations are off by default, because drawing them costs more than the rest of a test.
+        """
+        options = PHONE | {"timezone_id": "UTC", "reduced_motion": "reduce"} | device
         context: BrowserContext = await browser.new_context(**options)
         player = cls(await context.new_page())
         await player.page.goto(address)

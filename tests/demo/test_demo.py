@@ -34,7 +34,7 @@ _READ_OVERFLOW: Final = """() => {
 @pytest.fixture
 async def page(tmp_path: Path) -> AsyncIterator[Page]:
     async with run_demo(tmp_path) as url, open_browser() as browser:
-        page = await browser.new_page(viewport=LAPTOP)
+        page = await browser.new_page(viewport=LAPTOP, reduced_motion="reduce")
         await page.goto(url)
         await expect(page.get_by_role("log")).to_contain_text("Round 1")
         yield page

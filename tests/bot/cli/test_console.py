@@ -13,6 +13,7 @@ import pytest
 from bot.web.console.access import Grant
 from engine.service.core.context import Services
 from testbed.http_client import open_http
+from testbed.ports import reserve_port
 from testbed.waiting import TIMEOUT_S, wait_until
 from tests.bot.cli import program
 from tests.bot.running import RunBot
@@ -28,8 +29,7 @@ def is_listening(port: int) -> bool:
 async def test_polling_bot_serves_the_console_and_open_streams_do_not_delay_shutdown(
     program_server: Popen[str], run_bot: RunBot, tmp_path: Path
 ) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = reserve_port()
     address = f"http://127.0.0.1:{port}/console/"
     async with open_http(base_url=address) as client:
         async with run_bot(listen=f"127.0.0.1:{port}") as settings:

@@ -13,6 +13,7 @@ from bot.cli.doctor_chat import check_chat
 from bot.texts.render import Renderer
 from testbed.fake_telegram import Call, Chat, FakeTelegram, Fault, User
 from testbed.rounds import live_boards, read_round, start_round
+from testbed.waiting import TIMEOUT_S
 from tests.bot.cli import program
 from tests.bot.cli.findings import Lines
 from tests.bot.running import RunBot, make_settings
@@ -58,7 +59,8 @@ async def test_board_is_sent_edited_and_deleted_beside_a_game_that_stays_unchang
         sent.message.is_deleted = False  # players can press it until it is deleted
         for label in sent.message.labels:
             press = await group.press(group.owner, sent.message, label)
-            assert await asyncio.wait_for(press.answer, 10) == Renderer().text("toast_unknown")
+            toast = await asyncio.wait_for(press.answer, TIMEOUT_S)
+            assert toast == Renderer().text("toast_unknown")
         assert await read_round(bot, group) == round_
         assert not boards[0].is_deleted
     assert (done.code, done.error) == (0, "")

@@ -143,8 +143,9 @@ def test_start_on_a_full_disk_is_refused(tmp_path: Path, monkeypatch: pytest.Mon
 
 
 async def test_server_exits_when_its_parent_is_killed(
-    tmp_path: Path, owner: subprocess.Popen[str]
+    tmp_path: Path, owner: subprocess.Popen[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(valkey, "_LOCK_S", TIMEOUT_S)  # a busy disk slows the server's last write
     assert owner.stdout is not None
     pid = int(owner.stdout.readline())
     url = find_running_valkey(tmp_path)

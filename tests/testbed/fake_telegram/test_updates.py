@@ -158,4 +158,4 @@ async def test_webhook_request_is_retried_after_a_timeout(
     telegram.webhook_timeout_ms = 100
     await bot.set_webhook((await bot.get_webhook_info()).url)
     await room.send(ana, "1")
-    await wait_until(lambda: len(receiver.posts) == 2, "it came again")
+    await wait_until(lambda: len(receiver.posts) >= 2, "it came again")

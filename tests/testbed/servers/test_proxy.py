@@ -1,17 +1,16 @@
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 
 import pytest
 from redis.asyncio import Redis
 from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
-from redis.exceptions import (
-    ConnectionError as RedisConnectionError,
-    TimeoutError as RedisTimeoutError,
-)
+from redis.exceptions import ConnectionError as RedisConnectionError
 
 from testbed.servers.proxy import Proxy
+from testbed.waiting import wait_until
 
 
 async def test_proxy_cuts_refuses_and_stalls_connections(redis: Redis, redis_url: str) -> None:
@@ -20,7 +19,7 @@ async def test_proxy_cuts_refuses_and_stalls_connections(redis: Redis, redis_url
         Redis(
             port=proxy.port,
             retry=Retry(NoBackoff(), 0),
-            socket_timeout=0.1,
+            socket_timeout=None,
             single_connection_client=True,
         ) as client,
     ):
@@ -30,13 +29,15 @@ async def test_proxy_cuts_refuses_and_stalls_connections(redis: Redis, redis_url
             await client.incr("n")
         await client.incr("n")
         proxy.stall(only_answers=True)
-        with pytest.raises(RedisTimeoutError):
-            await client.incr("n")
-        assert await client.get("n") == await redis.get("n") == b"3"
+        unanswered = asyncio.ensure_future(client.set("arrived", 1))
+        await wait_until(lambda: redis.exists("arrived"), "the command has arrived")
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(unanswered, 0.1)
+        assert await client.incr("n") == 3
         proxy.stall_all()
         for _ in range(2):
-            with pytest.raises(RedisTimeoutError):
-                await client.incr("n")
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(client.incr("n"), 0.1)
         proxy.resume()
         assert await client.incr("n") == 4
         proxy.refuse()

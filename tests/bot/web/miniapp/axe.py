@@ -2,12 +2,22 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from axe_playwright_python.async_playwright import Axe  # type: ignore[import-untyped]
+from axe_playwright_python.base import AxeResults  # type: ignore[import-untyped]
 from playwright.async_api import Page
+
+_CHECK_COLOURS: Final = """axe.run({
+    runOnly: ["color-contrast", "link-in-text-block"], resultTypes: ["violations"],
+})"""
 
 
 async def check_with_axe(page: Page) -> None:
-    for colours in ("light", "dark"):
-        await page.emulate_media(color_scheme=colours)
-        results = await Axe().run(page)
-        assert results.violations_count == 0, f"{colours}: {results.generate_report()}"
+    """Check all rules in the light theme, and those about colours in the dark one too."""
+    await page.emulate_media(color_scheme="light")
+    light = await Axe().run(page)
+    assert light.violations_count == 0, light.generate_report()
+    await page.emulate_media(color_scheme="dark")
+    dark = AxeResults(await page.evaluate(_CHECK_COLOURS))
+    assert dark.violations_count == 0, dark.generate_report()

@@ -17,6 +17,7 @@ from engine.service.core.context import Services
 from engine.store import guesses, players
 from engine.store.daily import DailyResult, add_code, add_result
 from testbed.room import ANA, BEN, Room
+from testbed.waiting import wait_until
 
 
 async def secret_buttons(room: Room) -> list[int]:
@@ -26,10 +27,18 @@ async def secret_buttons(room: Room) -> list[int]:
 
 
 async def post_buttons(room: Room, buttons: Sequence[int], account: Account = BEN) -> None:
-    """Type a guess in the chat, given as button indexes."""
+    """Type a guess in the chat, given as button indexes, and wait until it is scored.
+
+    Players take turns, so another player's next guess could otherwise be scored first.
+    """
     round_ = await room.round()
+
+    async def is_scored() -> bool:
+        return (await room.round()).guess_count > round_.guess_count
+
     codes = [round_.keyboard[button] for button in buttons]
     await room.post("".join(round_.theme.emoji_of(codes)), account)
+    await wait_until(is_scored, "the guess is scored")
 
 
 async def earn_marks(room: Room) -> list[int]:
@@ -88,6 +97,6 @@ async def add_past_dailies(services: Services, *guess_counts: int) -> None:
         for days_ago, count in enumerate(reversed(guess_counts), start=1):
             theme = THEMES["fruits"]
             day = today - days_ago
-            await add_code(sql, day, draw(theme, DAILY, random.Random()))
+            await add_code(sql, day, draw(theme, DAILY, random.Random(day)))
             if count:
                 await add_result(sql, DailyResult(ana, day, is_solved=True, guess_count=count), 0)
