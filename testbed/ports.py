@@ -7,6 +7,7 @@ from typing import Final
 
 _PORTS: Final = range(10_000, 32_000)
 """Below the ephemeral ports, which any outgoing connection can get."""
+_RANDOM: Final = random.SystemRandom()  # parallel tests must not share a seed
 
 
 def reserve_port(preferred: int | None = None) -> int:
@@ -14,14 +15,10 @@ def reserve_port(preferred: int | None = None) -> int:
 
     The reservation is a UDP socket with the same number, so the TCP port stays free for the server.
     """
-    port = preferred or _draw_port()
+    port = preferred or _RANDOM.choice(_PORTS)
     while not _try_to_reserve(port):
-        port = _draw_port()
+        port = _RANDOM.choice(_PORTS)
     return port
-
-
-def _draw_port() -> int:
-    return random.SystemRandom().choice(_PORTS)
 
 
 def _try_to_reserve(port: int) -> bool:

@@ -14,6 +14,11 @@ from tests.system.faults.matrix import open_matrix
 _FAULTS: Final = 15
 
 
+@pytest.fixture
+def jitter() -> None:
+    """Switch ``--jitter`` off: the clock stands still here, so a delay would never end."""
+
+
 def test_one_failed_call_does_not_change_the_outcome(
     redis_url: str, migrated_database_url: str, request: pytest.FixtureRequest
 ) -> None:
