@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import AsyncIterator
-from contextlib import closing
+from contextlib import asynccontextmanager, closing
 from pathlib import Path
 from typing import Final
 
@@ -31,12 +31,18 @@ _READ_OVERFLOW: Final = """() => {
 }"""
 
 
-@pytest.fixture
-async def page(tmp_path: Path) -> AsyncIterator[Page]:
-    async with run_demo(tmp_path) as url, open_browser() as browser:
+@asynccontextmanager
+async def open_page(url: str) -> AsyncIterator[Page]:
+    async with open_browser() as browser:
         page = await browser.new_page(viewport=LAPTOP, reduced_motion="reduce")
         await page.goto(url)
         await expect(page.get_by_role("log")).to_contain_text("Round 1")
+        yield page
+
+
+@pytest.fixture
+async def page(tmp_path: Path) -> AsyncIterator[Page]:
+    async with run_demo(tmp_path) as url, open_page(url) as page:
         yield page
 
 
@@ -62,9 +68,7 @@ async def check_daily_counts_for_group(page: Page, home: Path) -> None:
     )
 
 
-async def test_visitor_plays_a_round_in_the_chat_and_the_mini_app_and_then_the_daily(
-    page: Page, tmp_path: Path
-) -> None:
+async def play_in_the_chat_and_the_mini_app(page: Page, home: Path) -> None:
     chat = page.get_by_role("log")
     miniapp = page.frame_locator("iframe")
     for screen in (PHONE, LAPTOP):
@@ -97,7 +101,7 @@ async def test_visitor_plays_a_round_in_the_chat_and_the_mini_app_and_then_the_d
     await expect(chat.locator("section").last).to_be_in_viewport()
     await expect(down).to_be_hidden()
 
-    secret = read_secret(tmp_path, "easy")
+    secret = read_secret(home, "easy")
     await send(page, "Watch this")
     await send(page, secret[0] * len(secret))
     await expect(chat.locator("section:has(.huge) ~ .buttons")).to_contain_text("Alex")
@@ -115,13 +119,41 @@ async def test_visitor_plays_a_round_in_the_chat_and_the_mini_app_and_then_the_d
     await press(page, "Guess")
     await expect(chat).to_contain_text("Alex\u2069 cracked it")
 
-    await check_daily_counts_for_group(page, tmp_path)
+    await check_daily_counts_for_group(page, home)
     await press(page, "Today's code")
     await expect(page.get_by_role("button", name="Daily", pressed=True)).to_be_visible()
 
     await page.set_viewport_size({"width": 320, "height": 568})
     sideways, _ = await page.evaluate(_READ_OVERFLOW)
     assert sideways == 0
+
+
+async def check_other_sites_are_shut_out(url: str, telegram_url: str) -> None:
+    async with open_http(trust_env=False) as client:
+        with_public_token = await client.post(f"{telegram_url}/bot{FakeTelegram().token}/getMe")
+        assert with_public_token.status_code == 401
+        as_form = await client.post(f"{url}act", content='{"verb": "flood"}')
+        assert as_form.status_code == 415
+        rebound = await client.get(f"{url}console", headers={"host": "evil.example"})
+        assert rebound.status_code == 400
+        for path in ("", "app/"):
+            policy = (await client.get(url + path)).headers["content-security-policy"]
+            assert policy.endswith("; frame-ancestors 'self'")
+
+
+async def test_visitor_plays_other_sites_are_shut_out_and_a_dead_bot_ends_the_demo(
+    tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    """These checks share one demo, because its start takes seconds."""
+    async with start_demo(tmp_path) as demo:
+        url = await demo.read_url()
+        async with open_page(url) as page:
+            await play_in_the_chat_and_the_mini_app(page, tmp_path)
+        bot = await demo.wait_for_bot()
+        await check_other_sites_are_shut_out(url, bot.environ()["CODEMOJEX_TELEGRAM_API"])
+        bot.kill()
+        assert await demo.process.wait() == 1
+    assert "demo: the bot has stopped" in capfd.readouterr().err
 
 
 async def does_your_guess_overtake(page: Page, queue: str) -> bool:
@@ -159,31 +191,6 @@ async def test_your_guess_waits_behind_the_flood_with_fifo_and_overtakes_it_with
     plot = page.locator(".tile", has_text="Waiting guesses").locator("polyline")
     points = await plot.get_attribute("points")
     assert len(str(points).split()) > 4  # sampled before the page was open
-
-
-async def check_other_sites_are_shut_out(url: str, telegram_url: str) -> None:
-    async with open_http(trust_env=False) as client:
-        with_public_token = await client.post(f"{telegram_url}/bot{FakeTelegram().token}/getMe")
-        assert with_public_token.status_code == 401
-        as_form = await client.post(f"{url}act", content='{"verb": "flood"}')
-        assert as_form.status_code == 415
-        rebound = await client.get(f"{url}console", headers={"host": "evil.example"})
-        assert rebound.status_code == 400
-        for path in ("", "app/"):
-            policy = (await client.get(url + path)).headers["content-security-policy"]
-            assert policy.endswith("; frame-ancestors 'self'")
-
-
-async def test_demo_shuts_out_other_sites_and_exits_with_a_message_if_its_bot_dies(
-    tmp_path: Path, capfd: pytest.CaptureFixture[str]
-) -> None:
-    async with start_demo(tmp_path) as demo:
-        url = await demo.read_url()
-        bot = await demo.wait_for_bot()
-        await check_other_sites_are_shut_out(url, bot.environ()["CODEMOJEX_TELEGRAM_API"])
-        bot.kill()
-        assert await demo.process.wait() == 1
-    assert "demo: the bot has stopped" in capfd.readouterr().err
 
 
 async def test_ctrl_c_cleans_up_while_the_bot_is_starting(

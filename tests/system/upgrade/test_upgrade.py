@@ -55,7 +55,7 @@ async def test_each_kind_of_unsent_message_is_read(upgraded: Services) -> None:
     assert reveal.week_leaders == top.all_time == (Winner(1, "Ana", 3),)
 
 
-async def test_updates_guesses_and_a_draft_finish_the_round_under_its_post(
+async def test_updates_guesses_and_a_draft_finish_a_round_and_a_pause_still_holds(
     upgraded: Services, telegram: FakeTelegram
 ) -> None:
     room = Room(upgraded, _SAMPLES["comments"]["chat_ref"])
@@ -67,11 +67,8 @@ async def test_updates_guesses_and_a_draft_finish_the_round_under_its_post(
     assert (reveal.winner, reveal.guesses) == ("Mira", 2)
     assert reveal.commented_post == _SAMPLES["comments"]["post"]
 
-
-async def test_guess_of_a_paused_room_is_scored_after_the_pause(upgraded: Services) -> None:
-    room = Room(upgraded, PAUSED_CHAT)
+    paused = Room(upgraded, PAUSED_CHAT)
+    assert (await paused.round()).guess_count == 0
+    await paused.post("/resume", message_id=1_000)
     await score_all(upgraded)
-    assert (await room.round()).guess_count == 0
-    await room.post("/resume", message_id=1_000)
-    await score_all(upgraded)
-    assert (await room.round()).guess_count == 1
+    assert (await paused.round()).guess_count == 1
