@@ -133,48 +133,38 @@ class Inspector:
     async def stats(self, top: int = 10, groups: Iterable[str] = ()) -> Stats:
         """Describe the queue, its ``top`` deepest groups, and ``groups``.
 
-        This reads every group with a backlog. It takes several round trips, so the totals and the
-        groups may differ slightly.
+        This reads every group with a backlog. The totals are one atomic read, which comes after the
+        groups. So a job that is claimed meanwhile is not missing from both.
         """
-        in_queue, in_flight, scheduled, dead, state = await self._server.run(
-            ("HLEN", f"{self._prefix}jobs"),
-            ("ZCARD", f"{self._prefix}active"),
-            ("ZCARD", f"{self._prefix}schedule"),
-            ("ZCARD", f"{self._prefix}dead"),
-            ("HMGET", f"{self._prefix}state", "paused", "expirations", "failures"),
-        )
-        is_paused, expirations, failures = state
-        waiting = await self.count_waiting_by_group()
-        deepest = heapq.nlargest(top, waiting, key=waiting.__getitem__)
+        depths = await self.count_waiting_by_group()
+        deepest = heapq.nlargest(top, depths, key=depths.__getitem__)
         shown = dict.fromkeys([*deepest, *map(ids.check, groups)])
-        (unserved_us,) = await self._scripts.run("stats")
         described: list[GroupStats] = []
         for batch in split_for_scripts(shown):
-            _, *rows = await self._scripts.run("stats", *batch)
+            rows = await self._scripts.run("stats", *batch)
             described.extend(map(self._parse_group, batch, rows))
+        totals = await self._scripts.run("totals")
+        waiting, scheduled, in_flight, dead, is_paused, wait_us, expirations, failures = totals
         return Stats(
-            waiting=in_queue - in_flight - scheduled - dead,
+            waiting=waiting,
             scheduled=scheduled,
             in_flight=in_flight,
             dead=dead,
-            groups=len(waiting),
-            is_paused=is_paused is not None,
-            longest_wait_ms=unserved_us // 1000,
-            expirations=int(expirations or 0),
-            failures=int(failures or 0),
+            groups=len(depths),
+            is_paused=bool(is_paused),
+            longest_wait_ms=wait_us // 1000,
+            expirations=expirations,
+            failures=failures,
             deepest=tuple(described),
         )
 
     async def count_waiting_by_group(self) -> dict[str, int]:
         """Count the waiting jobs of every group that has some, even if it can't be served."""
-        found = await self._server.run(
-            ("ZRANGE", f"{self._prefix}served", 0, -1),
-            ("ZRANGE", f"{self._prefix}gactive", 0, -1),
-            ("ZRANGE", f"{self._prefix}held", 0, -1),
-            ("SMEMBERS", f"{self._prefix}paused"),
-        )
+        # One command, because a group that moves between these keys could be missed.
+        keys = [self._prefix + key for key in ("served", "gactive", "held", "paused")]
+        (found,) = await self._server.run(("ZUNION", len(keys), *keys))
         counts = {}
-        for groups in split_for_scripts(set().union(*found)):
+        for groups in split_for_scripts(found):
             depths = await self._scripts.run("count_waiting", *groups)
             for group, waiting in zip(groups, depths, strict=True):
                 if waiting:

@@ -2,11 +2,9 @@
 -- Reads the statistics of groups.
 --
 -- Arguments: groups
--- Reply:     the longest wait of a group on the ring in microseconds, then per group { waiting,
---            in_flight, ceiling, weight, oldest_us, oldest_payload, lease_us, is_paused }
+-- Reply:     per group { waiting, in_flight, ceiling, weight, oldest_us, oldest_payload, lease_us,
+--            is_paused }
 local now = read_clock()
-local first = call('ZRANGE', base .. 'served', 0, 0, 'WITHSCORES')[2]
-local rows = { now - (first or now) }
 local default_ceiling = call('HGET', base .. 'state', 'ceiling') or 0 -- 0: nothing was claimed yet
 local function read_score(key, group, default)
   return tonumber(call('ZSCORE', base .. key, group) or default)
@@ -14,12 +12,10 @@ end
 
 -- There are only as many leases as the workers can run at once.
 local leases = {}
-if ARGV[1] then
-  for _, group in ipairs(ARGV) do leases[group] = {} end
-  for _, lease in ipairs(call('ZRANGE', base .. 'active', 0, -1)) do
-    local of_group = leases[group_of(lease)]
-    if of_group then table.insert(of_group, lease) end
-  end
+for _, group in ipairs(ARGV) do leases[group] = {} end
+for _, lease in ipairs(call('ZRANGE', base .. 'active', 0, -1)) do
+  local of_group = leases[group_of(lease)]
+  if of_group then table.insert(of_group, lease) end
 end
 
 local function read_lease_us(group)
@@ -47,6 +43,7 @@ local function read_oldest_job(group)
   return oldest
 end
 
+local rows = {}
 for _, group in ipairs(ARGV) do
   local oldest = read_oldest_job(group)
   rows[#rows + 1] = {
