@@ -124,6 +124,7 @@ async def serve_telegram(
         open_bot(settings) as telegram,
         AsyncExitStack() as stack,
     ):
+        stack.push_async_callback(services.background.cancel)  # some steps call Telegram
         await startup.check_replicas(services.redis, settings.redis_replicas)
         typer.echo(f"Database: {services.database.name}. Redis: {settings.redis_name}.")
         if not await initialize_bot(telegram, stop):

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 
-from bot.telegram.api import Json
+from bot.telegram.api import Json, open_bot
 from bot.telegram.inbound.allow_list import reduce_update
 from bot.telegram.inbound.inbox import Inbox
 from engine.service.core.context import Services
@@ -12,8 +12,7 @@ from engine.service.core.directory import read_room_at
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.room import Room
 from testbed.waiting import TIMEOUT_S, wait_until
-from tests.bot.running import build_inbox
-from tests.testbed.fake_telegram.client import connect
+from tests.bot.running import build_inbox, make_settings
 
 
 def build_updates(chat: Chat, user: User, text: str, count: int = 1) -> list[Json]:
@@ -41,8 +40,12 @@ def build_crowd_updates(chat: Chat, text: str, people: int, each: int) -> list[J
 
 @asynccontextmanager
 async def open_inbox(services: Services, telegram: FakeTelegram) -> AsyncIterator[Inbox]:
-    async with connect(telegram.url, telegram.token) as bot:
-        yield build_inbox(services, bot)
+    async with open_bot(make_settings(telegram)) as bot:
+        await bot.initialize()
+        try:
+            yield build_inbox(services, bot)
+        finally:
+            await services.background.cancel()  # toasts and lookups use the client
 
 
 @asynccontextmanager

@@ -223,6 +223,7 @@ async def test_admins_pause_waits_for_a_slow_first_list(
     assert await is_paused(playing)
 
 
+@pytest.mark.usefixtures("no_api_timeout")
 @pytest.mark.parametrize("slow", ["/pause", "/endgame", "/newgame 600", "press /today"])
 async def test_taps_do_not_wait_for_a_lookup_that_hangs(
     inbox: Inbox,
@@ -243,6 +244,7 @@ async def test_taps_do_not_wait_for_a_lookup_that_hangs(
         await wait_until(playing.services.guesses.count_jobs, "the tapped guess is accepted")
 
 
+@pytest.mark.usefixtures("no_api_timeout")
 async def test_admin_of_an_older_list_pauses_while_a_lookup_hangs(
     services: Services, inbox: Inbox, playing: Room, group: Chat, monkeypatch: pytest.MonkeyPatch
 ) -> None:
