@@ -118,10 +118,10 @@ async def test_stale_fencing_token_is_rejected_even_if_the_job_id_is_reused(
     lanes: Lanes, redis: Redis
 ) -> None:
     await lanes.enqueue(room(1), job(1), b"old")
-    (old,) = await lanes.claim(1, 1_000)
+    (old,) = await lanes.claim(1, 60_000)
     await lanes.delete_group(room(1))
     await lanes.enqueue(room(1), job(1), b"new")
-    (new,) = await lanes.claim(1, 1_000)
+    (new,) = await lanes.claim(1, 60_000)
     await lanes.complete([old])
     await lanes.release([old])
     assert await lanes.retry(old, "late") is Settlement.STALE
@@ -196,16 +196,16 @@ async def test_stats_describe_the_queue_and_its_deepest_groups(lanes: Lanes, red
     await lanes.weight(room(2), 4)
     await lanes.pause(room(3))
     await lanes.claim(2, 60_000)
-    await travel(redis, 5_000)
+    await travel(redis, 60_000)
     stats = await lanes.inspector.stats(top=2, groups=[room(4)])
     assert (stats.waiting, stats.in_flight, stats.groups) == (15, 2, 3)
-    assert 5_000 <= stats.longest_wait_ms < 10_000
+    assert 60_000 <= stats.longest_wait_ms < 120_000
     assert [(it.id, it.waiting, it.weight, it.is_paused) for it in stats.deepest] == [
         (room(2), 8, 4, False),
         (room(3), 5, 1, True),
         (room(4), 0, 1, False),
     ]
-    assert 5_000 <= stats.deepest[0].oldest_ms < 10_000
+    assert 60_000 <= stats.deepest[0].oldest_ms < 120_000
 
 
 async def test_rewrite_reaches_every_page_of_a_long_queue(lanes: Lanes) -> None:

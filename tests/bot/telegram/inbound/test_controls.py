@@ -234,6 +234,7 @@ async def test_taps_do_not_wait_for_a_lookup_that_hangs(
     slow: str,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    monkeypatch.setattr("bot.telegram.admins.HANDLER_TIMEOUT_S", HANDLER_TIMEOUT_S)
     monkeypatch.setattr("bot.telegram.members._TIMEOUT_S", 600)
     for method in ("getChatAdministrators", "getChatMember"):
         group.telegram.faults.append(Fault(method, delay_ms=600_000))
@@ -252,6 +253,7 @@ async def test_admin_of_an_older_list_pauses_while_a_lookup_hangs(
     await inbox.take(build_updates(group, group.owner, "/settings"))
     async with handling(inbox):
         await wait_until(lambda: read_counter(services, "updates", outcome="accepted"), "it ran")
+        monkeypatch.setattr("bot.telegram.admins.HANDLER_TIMEOUT_S", HANDLER_TIMEOUT_S)
         group.telegram.faults.append(Fault("getChatAdministrators", times=9, delay_ms=600_000))
         await inbox.take(build_updates(group, group.owner, "/pause"))
         await wait_until(lambda: is_paused(playing), "it is paused", poll_ms=20)

@@ -21,10 +21,9 @@ from bot.telegram.inbound import polling
 from bot.telegram.inbound.webhook import Webhook
 from engine.service.core.context import Services
 from testbed.fake_telegram import Chat, FakeTelegram
-from testbed.ports import reserve_port
 from testbed.waiting import wait_until
 from tests.bot.cli.program import run
-from tests.bot.running import RunBot, build_poller, build_webhook, make_settings
+from tests.bot.running import RunBot, build_poller, build_webhook, choose_public_address, make_settings
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 
@@ -44,8 +43,7 @@ async def other_program(telegram: FakeTelegram) -> AsyncIterator[Bot]:
 def choose_settings(route: str) -> dict[str, Any]:
     if route == "polling":
         return {}
-    port = reserve_port()
-    return {"listen": f"127.0.0.1:{port}", "public_url": f"http://127.0.0.1:{port}"}
+    return choose_public_address()
 
 
 def build_environment(telegram: FakeTelegram) -> dict[str, str]:

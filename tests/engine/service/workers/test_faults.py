@@ -21,6 +21,11 @@ from tests.engine.service.workers.running import working
 on_postgres = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
 
 
+@pytest.fixture
+def no_sql_timeouts() -> None:
+    """Keep the timeouts, which end the wait for a locked room."""
+
+
 @asynccontextmanager
 async def locking(room: Room) -> AsyncIterator[None]:
     """Lock a room's round, like an operator in an open ``psql`` session."""
@@ -99,8 +104,10 @@ async def test_unknown_error_of_one_room_makes_its_guesses_dead_letters(
     services: Services, redis: Redis, maxmemory: int
 ) -> None:
     async def count_dead() -> int:
-        await travel(redis, 60_000)  # skips the backoff
-        return (await services.guesses.stats()).dead
+        stats = await services.guesses.stats()
+        if stats.scheduled and not stats.in_flight:
+            await travel(redis, 20_000)  # skips the backoff, but is shorter than a lease
+        return stats.dead
 
     broken, other = await open_rooms(services, 2)
     function = "CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS"
