@@ -5,9 +5,14 @@ import pytest
 from engine.store.postgres import SERVER_SETTINGS
 
 
-@pytest.fixture(params=["postgres"])
+@pytest.fixture(params=["sqlite"])
 def migrated_database_url(migrated_database_url: str) -> str:
-    """Use only PostgreSQL, to exercise its locks. Chat and Mini App tests use SQLite."""
+    """Use SQLite, which is much cheaper, unless the test has a mark.
+
+    Tests of locks and of concurrent transactions are ``on_postgres``. The tests that are
+    ``on_both`` together run the services' statements on both databases, so a test of a new
+    statement needs that mark.
+    """
     return migrated_database_url
 
 

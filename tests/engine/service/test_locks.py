@@ -17,8 +17,11 @@ from engine.store.tables import chats, players, rooms
 from testbed.room import ANA, Room, score_all
 from testbed.waiting import wait_until
 from tests.engine.service.daily.playing import private_chat
+from tests.support.databases import on_postgres
 
 Work = Callable[[Room], Coroutine[Any, Any, object]]
+
+pytestmark = on_postgres
 
 
 async def wait_until_blocked(services: Services) -> None:

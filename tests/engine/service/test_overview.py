@@ -18,10 +18,7 @@ from engine.service.play.intake import GuessPayload
 from testbed.room import Room
 from tests.support.services import age_jobs, claim, queue_updates, report_process
 
-pytestmark = [
-    pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True),
-    pytest.mark.usefixtures("processes"),
-]
+pytestmark = pytest.mark.usefixtures("processes")
 
 
 @pytest.fixture

@@ -1,6 +1,9 @@
 """How many statements a guess costs on PostgreSQL, without BEGIN and COMMIT."""
 
 from testbed.room import Room, score_all
+from tests.support.databases import on_postgres
+
+pytestmark = on_postgres
 
 
 async def test_guess_takes_one_statement_to_admit_and_four_to_score(

@@ -23,7 +23,13 @@ from engine.service.core.context import Services
 from testbed.fake_telegram import Chat, FakeTelegram
 from testbed.waiting import wait_until
 from tests.bot.cli.program import run
-from tests.bot.running import RunBot, build_poller, build_webhook, choose_public_address, make_settings
+from tests.bot.running import (
+    RunBot,
+    build_poller,
+    build_webhook,
+    choose_public_address,
+    make_settings,
+)
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 

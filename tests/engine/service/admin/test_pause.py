@@ -14,6 +14,7 @@ from engine.service.operators.actions import set_room_pause
 from engine.service.play.miniapp_views import read_room_view
 from engine.service.play.rounds import end_due_rounds
 from testbed.room import ANA, BEN, OLGA, Room, score_all, unsent
+from tests.support.databases import on_both, on_postgres
 from tests.support.services import PassTime
 
 
@@ -31,6 +32,7 @@ async def list_changes(room: Room) -> list[str]:
     return [action.change for action in await room.messages(AdminAction)]
 
 
+@on_both
 async def test_timed_pause_ends_on_time_and_once(room: Room, pass_time: PassTime) -> None:
     await start_with_waiting_guess(room)
     await room.post("/pause")
@@ -74,6 +76,7 @@ async def test_pause_until_morning_follows_the_chats_zone(room: Room) -> None:
     assert 0 <= pause.ends_ms - room.services.clock.now_ms() <= 24 * HOUR_MS
 
 
+@on_both
 async def test_forum_pause_covers_all_topics_and_leaves_their_own_pauses(
     services: Services, topics: list[Room], pass_time: PassTime
 ) -> None:
@@ -113,6 +116,7 @@ async def test_resume_lifts_a_forum_pause_but_endgame_does_not(
     assert (await running.board()).state == "open"
 
 
+@on_postgres
 async def test_round_that_starts_while_its_forum_is_paused_never_runs(topics: list[Room]) -> None:
     first, second, third = topics
     for topic in topics:

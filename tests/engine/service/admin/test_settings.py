@@ -27,6 +27,7 @@ from engine.store.daily import read_player_zone
 from testbed.room import ANA, BEN, MIRA, Room, or_refusal, score_all, unsent
 from tests.engine.service.daily.playing import play_from, private_chat
 from tests.engine.service.deleting import press_delete
+from tests.support.databases import on_both, on_postgres
 
 
 async def read_view(room: Room) -> SettingsView:
@@ -48,6 +49,7 @@ async def delete_data(room: Room, account: Account) -> None:
     assert await accept_deletion(room.services, room.press(account), offer) is Outcome.DELETED
 
 
+@on_postgres
 async def test_admins_who_change_different_settings_at_once_all_succeed(services: Services) -> None:
     choices = {
         Setting.ZONE: "Asia/Kolkata",
@@ -148,6 +150,7 @@ async def test_starter_who_never_guesses_can_be_ignored_until_the_next_round(roo
     assert forgotten.opened_by is None
 
 
+@on_both
 async def test_deleteme_removes_an_ignored_players_name_but_only_admins_let_them_back(
     room: Room,
 ) -> None:
@@ -184,6 +187,7 @@ async def test_ignored_players_dailies_are_not_listed(room: Room) -> None:
     assert [result.name for result in standings.best] == ["Ana"]
 
 
+@on_both
 async def test_lists_of_ignored_and_muted_players_are_bounded(
     room: Room, pass_time: Callable[[int], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:

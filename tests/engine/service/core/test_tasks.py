@@ -2,13 +2,10 @@
 
 import asyncio
 
-import pytest
-
 from bot.runtime.startup import open_services
 from bot.settings import load_settings
 
 
-@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 async def test_no_background_task_outlives_its_services(
     redis_url: str, migrated_database_url: str
 ) -> None:

@@ -12,8 +12,7 @@ from engine.service.play import miniapp_views
 from engine.service.play.miniapp_views import read_room_view
 from testbed.room import BEN, Room, score_all
 from tests.engine.service.play.spelling import play, send, spell
-
-pytestmark = pytest.mark.parametrize("migrated_database_url", ["postgres", "sqlite"], indirect=True)
+from tests.support.databases import on_both
 
 TWO_IN_PLACE = (Mark.IN_PLACE, Mark.IN_PLACE, Mark.ABSENT, Mark.ABSENT)
 
@@ -56,6 +55,7 @@ async def test_marked_guess_is_listed_once_although_it_was_sent_last(room: Room)
     assert html.count(code(board.marked.emoji)) == 1
 
 
+@on_both
 async def test_marked_guess_stays_visible_below_many_better_ones(
     room: Room, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -17,8 +17,7 @@ from testbed.room import ANA, BEN, Room
 from testbed.waiting import wait_until
 from tests.engine.lanes.state import travel
 from tests.engine.service.workers.running import working
-
-on_postgres = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
+from tests.support.databases import on_postgres
 
 
 @pytest.fixture
@@ -127,7 +126,6 @@ async def test_unknown_error_of_one_room_makes_its_guesses_dead_letters(
         assert await wait_until(count_dead, "the guess is dead", poll_ms=100) == 1
 
 
-@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 async def test_redis_follows_the_end_of_a_global_pause_where_guesses_wait(
     services: Services,
 ) -> None:

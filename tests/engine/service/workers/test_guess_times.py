@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import pytest
-
 from bot.runtime.startup import open_services
 from bot.settings import load_settings
 from engine.game.model import Account
@@ -15,8 +13,6 @@ from engine.service.play.intake import GuessIntake
 from engine.service.workers.scoring import score_guesses
 from testbed.room import ANA, Room, score_all
 from tests.support.services import PassTime, age_jobs, queue_updates
-
-pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 
 
 async def send_guesses(room: Room, count: int) -> None:

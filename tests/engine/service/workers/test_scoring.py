@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import pytest
-
 from engine.game.messages import BoardUpdate, GuessResult, Leaderboard, RoundOver, Winner
 from engine.game.request_id import Press, miniapp_request_id
 from engine.service.core.directory import register_player
@@ -16,8 +14,6 @@ from engine.store import rounds
 from testbed.room import ANA, BEN, Room, score_all, unsent
 from tests.engine.service.play.spelling import play, send, spell
 from tests.support.services import claim
-
-pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 
 
 async def submit(room: Room, request: Request, letters: str) -> None:

@@ -1,0 +1,7 @@
+"""Marks that choose the database of a test."""
+
+import pytest
+
+on_sqlite = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
+on_postgres = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
+on_both = pytest.mark.parametrize("migrated_database_url", ["sqlite", "postgres"], indirect=True)
