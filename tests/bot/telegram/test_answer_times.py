@@ -60,7 +60,7 @@ async def test_answer_behind_the_limit_of_a_private_chat_is_backlogged(
         right, wrong = await start_round(bot, private, private.owner)
         await private.send(private.owner, wrong)
         await wait_until_idle(telegram, redis)
-        await redis.delete(redis_keys.chat_calls(private.id))  # time passes
+        await redis.delete(redis_keys.chat_calls(private.id))  # resets the rate limit
         await private.send(private.owner, right)
         await private.wait_for("cracked it")
     assert list(await count_answers(redis)) == ["backlogged"]

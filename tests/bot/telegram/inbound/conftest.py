@@ -9,13 +9,6 @@ from testbed.room import Room
 from tests.bot.telegram.inbound.entry import open_inbox
 
 
-@pytest.fixture(autouse=True)
-def no_handler_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A busy machine must not make the bot go on without a list of admins, or without SQL."""
-    monkeypatch.setattr("bot.telegram.admins.HANDLER_TIMEOUT_S", 600)
-    monkeypatch.setattr("bot.telegram.inbound.inbox._SQL_TIMEOUT_S", 600)
-
-
 @pytest.fixture
 async def inbox(services: Services, telegram: FakeTelegram) -> AsyncIterator[Inbox]:
     """An inbox whose updates wait until the test enters ``handling``."""

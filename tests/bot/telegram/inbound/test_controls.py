@@ -235,6 +235,7 @@ async def test_taps_do_not_wait_for_a_lookup_that_hangs(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("bot.telegram.admins.HANDLER_TIMEOUT_S", HANDLER_TIMEOUT_S)
+    monkeypatch.setattr("bot.telegram.inbound.presses.HANDLER_TIMEOUT_S", HANDLER_TIMEOUT_S)
     monkeypatch.setattr("bot.telegram.members._TIMEOUT_S", 600)
     for method in ("getChatAdministrators", "getChatMember"):
         group.telegram.faults.append(Fault(method, delay_ms=600_000))
