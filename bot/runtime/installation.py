@@ -51,8 +51,18 @@ async def check_installation(
     in_database = await read_installation(database)
     if in_database and settings.bot_ref not in {None, in_database.bot_ref}:
         raise WrongBotError(settings, database, in_database.bot_ref)
-    if in_redis and in_redis != in_database:
+    if redis is not None and in_redis and in_redis != in_database:
+        await _refuse_unfinished_restore(redis)
         raise ProgramError(_explain_foreign_redis(settings, database, in_redis), 2)
+
+
+async def _refuse_unfinished_restore(redis: RedisClient) -> None:
+    if await redis.exists(redis_keys.RESTORE):
+        raise ProgramError(
+            "a restore into these servers has not finished; wait for it, or run the same "
+            "`codemojex restore` again",
+            2,
+        )
 
 
 def _explain_foreign_redis(settings: Settings, database: Database, owner: Installation) -> str:
@@ -81,9 +91,10 @@ async def claim_servers(settings: Settings, services: Services, bot_ref: int) ->
     Call this once Telegram accepts the token.
 
     Raises:
-        ProgramError: a server belongs to another installation.
+        ProgramError: a server belongs to another installation, or to an unfinished restore.
     """
     database = services.database
+    await _refuse_unfinished_restore(services.redis)
     await check_installation(settings, database, services.redis)
     async with database.transaction() as sql:
         installation_id = await installation_store.create(sql, bot_ref)

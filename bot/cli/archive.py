@@ -1,0 +1,131 @@
+"""The file of a backup: a zip file with a manifest, the SQLite file and Redis's keys.
+
+A backup of version 0.5 has a snapshot of Valkey instead of the manifest and the keys.
+"""
+
+import json
+import os
+import re
+import sqlite3
+import zlib
+from contextlib import closing
+from dataclasses import dataclass
+from importlib.metadata import version
+from pathlib import Path
+from typing import Final
+from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile
+
+from bot.errors import ProgramError
+from bot.runtime import redis_dump, valkey
+from bot.runtime.startup import SQLITE_FILE
+from bot.settings import Settings
+from engine.store.sqlite import find_damage
+
+_MANIFEST: Final = "manifest.json"
+_KEYS: Final = "redis.jsonl"
+_SNAPSHOT: Final = "valkey.rdb"
+_READ_ERRORS: Final = (
+    OSError,
+    BadZipFile,
+    zlib.error,
+    EOFError,
+    KeyError,
+    RuntimeError,
+    ValueError,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Unpacked:
+    """The files of a backup. ``keys`` is None if they are a snapshot in Valkey's own folder.
+
+    ``was_running``: the bot went on after the backup, so it has sent the unsent messages.
+    """
+
+    database: Path
+    keys: Path | None
+    was_running: bool
+
+
+def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) -> Path:
+    """Write a backup of the embedded servers into an empty folder, and return its path.
+
+    Raises:
+        ProgramError: the database is damaged.
+    """
+    original = settings.data_dir / SQLITE_FILE
+    damage = find_damage(original)
+    if damage is not None:
+        raise ProgramError(
+            f"no backup was made: {original} is damaged ({damage}); keep your older backups, and "
+            "restore the newest"
+        )
+    # Save the queue first. Scoring moves guesses from the queue to the database, so the opposite
+    # order could miss a guess in both copies.
+    _save_keys(settings, redis_url, folder)
+    with closing(sqlite3.connect(original)) as source:  # noqa: SIM117 - one step a line
+        with closing(sqlite3.connect(folder / SQLITE_FILE)) as copy:
+            source.backup(copy)
+    manifest = {"version": version("codemojex"), "was_running": is_running}
+    file = folder / "backup.zip"
+    with file.open("wb") as output:
+        with ZipFile(output, "w", ZIP_DEFLATED) as archive:
+            archive.writestr(_MANIFEST, json.dumps(manifest))
+            archive.write(folder / _KEYS, _KEYS)
+            archive.write(folder / SQLITE_FILE, SQLITE_FILE)
+        output.flush()
+        os.fsync(output.fileno())
+    return file
+
+
+def _save_keys(settings: Settings, redis_url: str, folder: Path) -> None:
+    """Read the keys from a snapshot in a second server, because the first one keeps changing."""
+    home = settings.data_dir
+    try:
+        with valkey.save_snapshot(home, redis_url).open("rb") as snapshot:
+            valkey.place_snapshot(folder, snapshot)
+    finally:
+        # A leftover snapshot would keep the data of players who are deleted later.
+        (home / valkey.SNAPSHOT).unlink(missing_ok=True)
+    binary = settings.valkey_server or valkey.choose_server(home)
+    with valkey.EmbeddedValkey(folder, binary=binary) as server:
+        redis_dump.save_keys(server.url, folder / _KEYS)
+
+
+def unpack(file: Path, folder: Path) -> Unpacked:
+    """Extract a backup into a folder, and check it.
+
+    Raises:
+        ProgramError: the file is unreadable, damaged or from a newer version, or the disk is full.
+    """
+    try:
+        with ZipFile(file) as archive:
+            unpacked = _extract(archive, folder)
+    except _READ_ERRORS as error:
+        raise ProgramError(
+            f"cannot restore {file} ({error}); check that it is a complete backup, and that the "
+            "disk has room to unpack it"
+        ) from None
+    damage = find_damage(unpacked.database)
+    if damage is not None:
+        raise ProgramError(f"the database in {file} is damaged ({damage}); restore an older backup")
+    return unpacked
+
+
+def _extract(archive: ZipFile, folder: Path) -> Unpacked:
+    if _SNAPSHOT in archive.namelist():
+        with archive.open(_SNAPSHOT) as snapshot:
+            valkey.place_snapshot(folder, snapshot)
+        return Unpacked(Path(archive.extract(SQLITE_FILE, folder)), keys=None, was_running=True)
+    manifest = json.loads(archive.read(_MANIFEST))
+    if _parse_version(manifest["version"]) > _parse_version(version("codemojex")):
+        raise ProgramError(
+            f"{archive.filename} was made by Codemojex {manifest['version']}, and this is "
+            f"{version('codemojex')}; upgrade first"
+        )
+    archive.extractall(folder, [SQLITE_FILE, _KEYS])
+    return Unpacked(folder / SQLITE_FILE, folder / _KEYS, manifest["was_running"])
+
+
+def _parse_version(text: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d+", text)]

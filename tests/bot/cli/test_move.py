@@ -1,0 +1,285 @@
+"""A game moves from the embedded servers to PostgreSQL and Redis 7."""
+
+import asyncio
+import json
+import shutil
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from subprocess import Popen
+from typing import Any, Final
+from zipfile import ZipFile
+
+import pytest
+import sqlalchemy as sa
+from pydantic import SecretStr
+from redis.asyncio import Redis
+
+from bot.cli.process import serve_telegram
+from bot.runtime.startup import connect_database, open_services
+from bot.runtime.valkey import EmbeddedValkey
+from bot.settings import load_settings
+from engine import redis_keys
+from engine.game.messages import BoardUpdate
+from engine.lanes import State
+from engine.service.core.context import Outcome, Services
+from engine.store.tables import chats, metadata
+from testbed.fake_telegram import Chat, FakeTelegram
+from testbed.room import ANA, BEN, MIRA, Room, score_all, unsent
+from testbed.servers.cluster import Cluster
+from testbed.servers.postgres import PostgresServer
+from testbed.servers.tools import provide_redis_7, require
+from testbed.waiting import wait_until
+from tests.bot.cli import program
+from tests.bot.cli.test_backup import HOME, open_home
+from tests.bot.running import make_settings
+from tests.bot.telegram.inbound.entry import build_updates, open_inbox
+from tests.engine.service.daily.playing import play, private_chat
+from tests.engine.service.deleting import finish_deletions, press_delete
+from tests.support.services import bury_all, claim, contents
+
+pytestmark = pytest.mark.parametrize("database_url", ["postgres"], indirect=True)
+
+EMBEDDED: Final = {"REDIS_URL": "", "DATABASE_URL": ""}
+Run = Callable[..., Awaitable[program.Done]]
+
+
+@pytest.fixture
+def redis_url(tmp_path: Path) -> Iterator[str]:
+    with EmbeddedValkey(tmp_path / "redis-7", binary=require(provide_redis_7())) as server:
+        yield server.url
+
+
+@pytest.fixture
+async def redis(redis_url: str) -> AsyncIterator[Redis]:
+    async with Redis.from_url(redis_url) as client:
+        yield client
+
+
+@pytest.fixture
+def codemojex(
+    program_server: Popen[str],
+    tmp_path: Path,
+    telegram: FakeTelegram,
+    redis_url: str,
+    database_url: str,
+) -> Run:
+    """Runs a command with the external servers, unless keywords change its environment."""
+    environment = {
+        "TELEGRAM_TOKEN": telegram.token,
+        "CODEMOJEX_TELEGRAM_API": telegram.url,
+        "REDIS_URL": redis_url,
+        "DATABASE_URL": database_url,
+    }
+
+    async def run(command: str, **changes: str) -> program.Done:
+        return await program.run(program_server, tmp_path, environment | changes, *command.split())
+
+    return run
+
+
+@pytest.fixture
+async def backup(codemojex: Run, tmp_path: Path) -> Path:
+    """A backup of a running bot with an open round, a waiting guess and an unsent message."""
+    async with open_home(tmp_path / HOME) as services:
+        room = Room(services)
+        await room.post("/newgame")
+        await room.post(await room.wrong())
+        await room.post("/rules")
+        assert (await codemojex("backup game.zip", **EMBEDDED)).error == ""
+    return tmp_path / "game.zip"
+
+
+async def read_rows(services: Services) -> dict[str, Any]:
+    rows = {}
+    async with services.database.reading() as sql:
+        for name, table in metadata.tables.items():
+            rows[name] = set(await sql.execute(sa.select(table)))
+    return rows
+
+
+async def read_guesses(services: Services, room: Room) -> list[Any]:
+    """Return the stored jobs of a room in each state."""
+    room_id = (await Room(services, room.location.chat_ref).round()).room
+    inspector = services.guesses.of(room_id).inspector
+    return [await inspector.browse(state, room_id) for state in State]
+
+
+async def list_tables(database_url: str) -> list[str]:
+    query = sa.text("SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
+    async with connect_database(database_url) as database, database.reading() as sql:
+        return list((await sql.execute(query)).scalars())
+
+
+async def leave_work_in_each_state(room: Room, paused: Room) -> None:
+    """Ana gets a scored, a dead, a leased and a waiting guess. Mira deletes her data."""
+    services = room.services
+    await play(services, MIRA)
+    await press_delete(room, MIRA)
+    await finish_deletions(services)
+    await room.post("/newgame")
+    await room.post(await room.wrong(0))
+    await score_all(services)
+    await room.post(await room.wrong(1))
+    await bury_all(services, "a bug")
+    await room.post(await room.wrong(2))
+    await claim(services, lease_ms=1)
+    await room.post(await room.wrong(3), message_id=77)
+    await room.post("/rules")
+    await paused.post("/newgame")
+    await paused.post(await paused.secret(), BEN)
+    await paused.post("/pause")
+
+
+async def test_game_goes_on_after_the_move_with_every_row_guess_update_and_message(
+    codemojex: Run, tmp_path: Path, group: Chat, redis_url: str, database_url: str
+) -> None:
+    telegram = group.telegram
+    paused_group = telegram.supergroup("Paused", group.owner)
+    async with open_home(tmp_path / HOME) as old, open_inbox(old, telegram) as inbox:
+        rooms = [Room(old, group.id), Room(old, paused_group.id)]
+        await leave_work_in_each_state(*rooms)
+        await inbox.take(build_updates(group, group.owner, "/help"))
+        rows = await read_rows(old)
+        guesses = [await read_guesses(old, room) for room in rooms]
+
+    assert (await codemojex("backup game.zip", **EMBEDDED)).error == ""
+    done = await codemojex("restore game.zip")
+    assert done.error == ""
+    assert ["rounds", "2", "2"] in [line.split() for line in done.out.splitlines()]
+
+    urls = {"redis_url": SecretStr(redis_url), "database_url": SecretStr(database_url)}
+    settings = make_settings(telegram, calls_per_second=0, **urls)
+    stop = asyncio.Event()
+    async with (
+        open_services(settings, redis_url, database_url) as new,
+        asyncio.TaskGroup() as processes,
+    ):
+        assert await read_rows(new) == rows
+        assert [await read_guesses(new, room) for room in rooms] == guesses
+        room = Room(new, group.id)
+        assert await room.post(await room.wrong(3), ANA, message_id=77) is Outcome.REPEATED
+        assert await private_chat(new, MIRA).post("/today", MIRA) is Outcome.REFUSED
+        assert await new.redis.zcard(redis_keys.PURGES)
+        (played,) = await new.redis.keys("*:played:*")
+        assert await new.redis.ttl(played) > 0
+
+        for is_bot in (True, False):
+            serving = serve_telegram(settings, redis_url, stop, is_bot=is_bot, is_worker=not is_bot)
+            processes.create_task(serving)
+        await group.wait_for("The rules")
+        await group.wait_for("Commands")
+        await group.wait_for(await room.wrong(2))
+        await group.wait_for(await room.wrong(3))
+        await group.send(group.owner, await room.secret())
+        assert "4 guesses" in (await group.wait_for("cracked it")).text
+        await paused_group.send(group.owner, "/resume")
+        await paused_group.wait_for("Ben\u2069 cracked it")
+        stop.set()
+
+    async with open_home(tmp_path / HOME) as old:
+        assert await read_rows(old) == rows, "the operator can go back"
+
+
+@pytest.mark.usefixtures("backup")
+async def test_backup_of_a_running_bot_moves_into_a_cluster_with_new_boards(
+    codemojex: Run, tmp_path: Path, database_url: str
+) -> None:
+    with Cluster(tmp_path / "cluster") as cluster:
+        assert (await codemojex("restore game.zip", REDIS_URL=cluster.url)).error == ""
+        async with open_services(load_settings(), cluster.url, database_url) as services:
+            assert contents(await unsent(services)) == [BoardUpdate(is_new=True)]
+            assert await score_all(services) == 1
+
+
+async def test_nul_in_a_title_does_not_stop_the_move(codemojex: Run, tmp_path: Path) -> None:
+    async with open_home(tmp_path / HOME) as services:
+        await Room(services).post("/newgame")
+        async with services.database.transaction() as sql:
+            await sql.execute(sa.update(chats).values(title="a\0b"))
+    await codemojex("backup game.zip", **EMBEDDED)
+    assert (await codemojex("restore game.zip")).error == ""
+
+
+def write_bad_files(backup: Path) -> None:
+    content = backup.read_bytes()
+    backup.with_name("cut.zip").write_bytes(content[:-100])
+    backup.with_name("flipped.zip").write_bytes(content[:200] + bytes(20) + content[220:])
+    with ZipFile(backup.with_name("newer.zip"), "w") as archive:
+        archive.writestr("manifest.json", json.dumps({"version": "99.0.0"}))
+
+
+async def test_bad_file_or_setting_is_refused_before_anything_is_written(
+    codemojex: Run, backup: Path, redis: Redis, database_url: str
+) -> None:
+    write_bad_files(backup)
+    cases = [
+        ("game.zip", {"TELEGRAM_TOKEN": "7:x"}, "is a backup of bot 4242"),
+        ("game.zip", {"REDIS_URL": ""}, "set both, or unset both"),
+        ("game.zip", {"DATABASE_URL": ""}, "set both, or unset both"),
+        ("cut.zip", {}, "check that it is a complete backup"),
+        ("flipped.zip", {}, "check that it is a complete backup"),
+        ("newer.zip", {}, "upgrade first"),
+    ]
+    for file, changes, advice in cases:
+        assert advice in (await codemojex(f"restore {file}", **changes)).error, file
+    assert await redis.dbsize() == 0
+    assert await list_tables(database_url) == []
+    assert not list(backup.parent.glob("*.restoring"))
+
+
+@pytest.mark.usefixtures("backup")
+async def test_only_an_unfinished_restore_is_overwritten(
+    codemojex: Run, redis: Redis, postgres: PostgresServer
+) -> None:
+    await codemojex("migrate")
+    await codemojex("rooms")  # leaves keys, but no game
+    assert (await codemojex("restore game.zip")).error == ""
+    assert "DATABASE_URL holds a game" in (await codemojex("restore game.zip")).error
+    other_database = postgres.url(postgres.create_database())
+    refused = await codemojex("restore game.zip", DATABASE_URL=other_database)
+    assert "name an empty one in REDIS_URL" in refused.error
+    assert await list_tables(other_database) == []
+
+    await redis.set(redis_keys.RESTORE, "copying")  # the rows are those of another restore
+    assert "DATABASE_URL holds a game" in (await codemojex("restore game.zip")).error
+    await redis.set(redis_keys.RESTORE, "committing")  # killed right after the commit
+    assert "has not finished" in (await codemojex("worker")).error
+    assert "has copied everything already" in (await codemojex("restore game.zip")).out
+    assert not await redis.exists(redis_keys.RESTORE)
+
+
+async def test_no_bot_starts_after_a_killed_restore_and_the_same_command_finishes_it(
+    codemojex: Run, backup: Path, redis: Redis, redis_url: str, database_url: str
+) -> None:
+    shutil.rmtree(backup.parent / HOME)
+    await codemojex("migrate")
+    async with connect_database(database_url) as database, database.transaction() as sql:
+        await sql.execute(sa.text("SET LOCAL idle_in_transaction_session_timeout = 0"))
+        await sql.execute(sa.text("LOCK TABLE rounds IN SHARE MODE"))
+        assert "run the same command again" in (await codemojex("restore game.zip")).error
+        await redis.delete(redis_keys.INSTALLATION)
+        assert "has not finished" in (await codemojex("up")).error
+        restoring = asyncio.ensure_future(codemojex("restore game.zip"))
+        await wait_until(lambda: redis.exists(redis_keys.INSTALLATION), "Redis is being loaded")
+        restoring.cancel()  # kills it
+        with suppress(asyncio.CancelledError):
+            await restoring
+    assert "has not finished" in (await codemojex("up")).error
+    assert (await codemojex("restore game.zip")).error == ""
+    assert not list(backup.parent.glob("*.restoring"))
+    async with open_services(load_settings(), redis_url, database_url) as services:
+        assert await score_all(services) == 1
+
+
+async def test_bot_does_not_start_afresh_beside_its_old_game(
+    codemojex: Run, tmp_path: Path, redis: Redis, database_url: str
+) -> None:
+    async with open_home(tmp_path / HOME):
+        pass
+    for command in ("up", "bot", "worker"):
+        done = await codemojex(command)
+        assert done.code == 2
+        assert "`codemojex restore game.zip`" in done.error
+    assert await redis.dbsize() == 0
+    assert await list_tables(database_url) == []
