@@ -16,7 +16,7 @@ from bot.telegram.retries import retry_after_s
 from engine import redis_keys, retries
 from engine.lanes import write_even_if_full
 from engine.service.core.context import Services
-from engine.service.core.purge import schedule_purge
+from engine.service.core.purge import schedule_expiry_purge
 from engine.service.core.requests import Request
 
 _FRESH_S: Final = 60
@@ -103,7 +103,7 @@ class ChatAdmins:
 
     async def record_change(self, chat_ref: int, account_ref: int, *, is_admin: bool) -> None:
         now_ms = self._services.clock.now_ms()
-        await schedule_purge(self._services, now_ms + _STALE_S * 1_000)
+        await schedule_expiry_purge(self._services, now_ms + _STALE_S * 1_000)
         change = json.dumps([now_ms, is_admin])
         key = redis_keys.admin_change(chat_ref, account_ref)
         await write_even_if_full(self._services.redis, "SET", key, change, "EX", _STALE_S)

@@ -7,7 +7,7 @@ from engine.game.messages import AdminAction, Message, Reason, RefusedError
 from engine.game.model import Account, Ban, Room
 from engine.ids import ChatId
 from engine.service.core.context import Outcome, Services
-from engine.service.core.purge import schedule_purge
+from engine.service.core.purge import schedule_expiry_purge
 from engine.service.core.requests import Request, run_room_command
 from engine.service.core.work import UnitOfWork
 from engine.store import bans as ban_store, daily, players, rooms
@@ -87,4 +87,4 @@ async def forget_ended_bans(services: Services) -> None:
     async with services.database.autocommit() as sql:
         has_deleted = await ban_store.delete_ended_bans(sql, now_ms)
     if has_deleted:
-        await schedule_purge(services, now_ms)
+        await schedule_expiry_purge(services, now_ms)

@@ -1,6 +1,7 @@
 """Rewrites the files of the embedded servers, which keep deleted data until then.
 
-Purges run at fixed times, so any number of deletions causes at most two a day.
+Rewriting SQLite's file stops all rooms. So purges run at fixed times: at most twice a day after
+/deleteme, and every four weeks for data that has merely expired.
 """
 
 import asyncio
@@ -13,15 +14,20 @@ from typing import Any, Final
 import structlog
 
 from engine import redis_keys
-from engine.game.days import HOUR_MS
+from engine.game.days import DAY_MS, HOUR_MS
 from engine.lanes import write_even_if_full
 from engine.lanes.server import COMMON_TAG, Server
 from engine.retries import is_set_within
 from engine.service.core.context import Services
 from engine.service.core.tasks import repeat
+from engine.store.database import Database
 
-_INTERVAL_MS: Final = 12 * HOUR_MS
+_DELETION_INTERVAL_MS: Final = 12 * HOUR_MS
 """``/privacy`` promises 24 hours. The rest is for the delay and for retries."""
+_EXPIRY_INTERVAL_MS: Final = 28 * DAY_MS
+"""``/privacy`` promises 30 days."""
+_LARGE_FILE_BYTES: Final = 250_000_000
+"""A purge of this size takes about five seconds. docs/scaling.md names it."""
 _DELAY_MS: Final = HOUR_MS
 """Lets the deletion finish, and short-lived Redis keys expire."""
 _CHECK_S: Final = 60
@@ -30,11 +36,33 @@ _POLL_S: Final = 0.1
 _log = structlog.get_logger(__name__)
 
 
-async def schedule_purge(services: Services, deleted_ms: int) -> None:
-    """Schedule a purge for data that is deleted at this time."""
+async def schedule_deletion_purge(services: Services) -> None:
+    """Schedule a purge within a day, for a player's /deleteme."""
+    await _schedule(services, services.clock.now_ms(), _DELETION_INTERVAL_MS)
+
+
+async def schedule_expiry_purge(services: Services, expired_ms: int) -> None:
+    """Schedule a purge within a month, for data that expires at this time."""
+    await _schedule(services, expired_ms, _EXPIRY_INTERVAL_MS)
+
+
+async def _schedule(services: Services, deleted_ms: int, interval_ms: int) -> None:
     earliest_ms = deleted_ms + _DELAY_MS
-    due_ms = (earliest_ms // _INTERVAL_MS + 1) * _INTERVAL_MS
+    due_ms = (earliest_ms // interval_ms + 1) * interval_ms
     await write_even_if_full(services.redis, "ZADD", redis_keys.PURGES, due_ms, due_ms)
+
+
+def advise_move(database: Database) -> str | None:
+    """Return a note for the operator if a purge stops the game for too long."""
+    if database.is_postgresql:
+        return None
+    size_bytes = Path(database.name).stat().st_size
+    if size_bytes < _LARGE_FILE_BYTES:
+        return None
+    return (
+        f"The SQLite file has {size_bytes / 1_000_000:,.0f} MB, so removing deleted data from it "
+        "stops all rooms for five seconds or more. See docs/deployment.md#move-to-postgresql"
+    )
 
 
 @dataclass(frozen=True, slots=True)
