@@ -3,6 +3,7 @@
 A backup of version 0.5 has a snapshot of Valkey instead of the manifest and the keys.
 """
 
+import asyncio
 import json
 import os
 import re
@@ -19,6 +20,7 @@ from bot.errors import ProgramError
 from bot.runtime import redis_dump, valkey
 from bot.runtime.startup import SQLITE_FILE
 from bot.settings import Settings
+from engine.lanes.clients import connect
 from engine.store.sqlite import find_damage
 
 _MANIFEST: Final = "manifest.json"
@@ -37,14 +39,21 @@ _READ_ERRORS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Unpacked:
-    """The files of a backup. ``keys`` is None if they are a snapshot in Valkey's own folder.
+    """The files of a backup.
 
-    ``was_running``: the bot went on after the backup, so it has sent the unsent messages.
+    Attributes:
+        database: the SQLite file.
+        keys: the file for ``redis_dump``. None for a backup of version 0.5.
+        was_running: the bot went on after the backup, so it has sent the unsent messages.
+        job_count: how many guesses and updates the keys hold.
+        checksum: tells this backup from others.
     """
 
     database: Path
-    keys: Path | None
-    was_running: bool
+    keys: Path | None = None
+    was_running: bool = True
+    job_count: int = 0
+    checksum: str = ""
 
 
 def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) -> Path:
@@ -62,11 +71,11 @@ def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) 
         )
     # Save the queue first. Scoring moves guesses from the queue to the database, so the opposite
     # order could miss a guess in both copies.
-    _save_keys(settings, redis_url, folder)
+    job_count = _save_keys(settings, redis_url, folder)
     with closing(sqlite3.connect(original)) as source:  # noqa: SIM117 - one step a line
         with closing(sqlite3.connect(folder / SQLITE_FILE)) as copy:
             source.backup(copy)
-    manifest = {"version": version("codemojex"), "was_running": is_running}
+    manifest = {"version": version("codemojex"), "was_running": is_running, "jobs": job_count}
     file = folder / "backup.zip"
     with file.open("wb") as output:
         with ZipFile(output, "w", ZIP_DEFLATED) as archive:
@@ -78,8 +87,11 @@ def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) 
     return file
 
 
-def _save_keys(settings: Settings, redis_url: str, folder: Path) -> None:
-    """Read the keys from a snapshot in a second server, because the first one keeps changing."""
+def _save_keys(settings: Settings, redis_url: str, folder: Path) -> int:
+    """Save the keys, and return the number of jobs.
+
+    They are read from a snapshot in a second server, because the first one keeps changing.
+    """
     home = settings.data_dir
     try:
         with valkey.save_snapshot(home, redis_url).open("rb") as snapshot:
@@ -90,6 +102,12 @@ def _save_keys(settings: Settings, redis_url: str, folder: Path) -> None:
     binary = settings.valkey_server or valkey.choose_server(home)
     with valkey.EmbeddedValkey(folder, binary=binary) as server:
         redis_dump.save_keys(server.url, folder / _KEYS)
+        return asyncio.run(_count_jobs(server.url))
+
+
+async def _count_jobs(redis_url: str) -> int:
+    async with connect(redis_url) as redis:
+        return await redis_dump.count_jobs(redis)
 
 
 def unpack(file: Path, folder: Path) -> Unpacked:
@@ -116,7 +134,7 @@ def _extract(archive: ZipFile, folder: Path) -> Unpacked:
     if _SNAPSHOT in archive.namelist():
         with archive.open(_SNAPSHOT) as snapshot:
             valkey.place_snapshot(folder, snapshot)
-        return Unpacked(Path(archive.extract(SQLITE_FILE, folder)), keys=None, was_running=True)
+        return Unpacked(Path(archive.extract(SQLITE_FILE, folder)))
     manifest = json.loads(archive.read(_MANIFEST))
     if _parse_version(manifest["version"]) > _parse_version(version("codemojex")):
         raise ProgramError(
@@ -124,7 +142,13 @@ def _extract(archive: ZipFile, folder: Path) -> Unpacked:
             f"{version('codemojex')}; upgrade first"
         )
     archive.extractall(folder, [SQLITE_FILE, _KEYS])
-    return Unpacked(folder / SQLITE_FILE, folder / _KEYS, manifest["was_running"])
+    return Unpacked(
+        database=folder / SQLITE_FILE,
+        keys=folder / _KEYS,
+        was_running=manifest["was_running"],
+        job_count=manifest["jobs"],
+        checksum="-".join(str(member.CRC) for member in archive.infolist()),
+    )
 
 
 def _parse_version(text: str) -> list[int]:

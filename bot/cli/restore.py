@@ -23,16 +23,16 @@ from bot.cli import archive
 from bot.cli.backup import File
 from bot.errors import ProgramError
 from bot.runtime import logs, redis_dump, startup, valkey
-from bot.runtime.installation import WrongBotError
+from bot.runtime.installation import WrongBotError, check_installation
 from bot.settings import Settings, load_settings, refuse_misspelt
 from engine import redis_keys
-from engine.lanes import RedisClient
+from engine.lanes import RedisClient, write_even_if_full
 from engine.service.core import errors, outbox
 from engine.store.database import Database
 from migrations import move
 
-_COPYING: Final = b"copying"
-_COMMITTING: Final = b"committing"
+_COPYING: Final = "copying"
+"""The mark of a restore. Just before the commit, the backup's checksum replaces it."""
 
 
 def restore(file: File) -> None:
@@ -62,21 +62,21 @@ def _restore_embedded(settings: Settings, file: Path) -> None:
         raise ProgramError(
             f"{home.absolute()} has data; stop `codemojex up`, and move that directory away"
         )
-
-    async def load(redis_url: str) -> None:
-        if backup.keys is not None:
-            async with startup.open_redis(redis_url) as redis:
-                await redis_dump.load_keys(redis, backup.keys)
-            backup.keys.unlink()
-        await _prepare_game(settings, redis_url, backup)
-
     with _make_scratch_folder(home) as folder:
         binary = settings.valkey_server or valkey.choose_server(folder)  # while it is empty
         backup = archive.unpack(file, folder)
         with valkey.EmbeddedValkey(folder, binary=binary) as server:
-            asyncio.run(load(server.url))
+            asyncio.run(_load_embedded(settings, server.url, backup))
         folder.rename(home)
     typer.echo(f"{home.absolute()} is restored.")
+
+
+async def _load_embedded(settings: Settings, redis_url: str, backup: archive.Unpacked) -> None:
+    if backup.keys is not None:
+        async with startup.open_redis(redis_url) as redis:
+            await redis_dump.load_keys(redis, backup.keys)
+        backup.keys.unlink()  # no purge would remove its personal data
+    await _prepare_game(settings, redis_url, backup)
 
 
 def _restore_external(settings: Settings, file: Path) -> None:
@@ -87,26 +87,21 @@ def _restore_external(settings: Settings, file: Path) -> None:
             "both to restore into the embedded servers",
             2,
         )
-    if not file.is_file():
-        raise ProgramError(f"{file} is not a file; name a backup", 2)
+    if not os.access(file, os.R_OK):
+        raise ProgramError(f"cannot read {file}; check its name, and run this as its owner", 2)
     redis_url = settings.redis_url.get_secret_value()
     with _make_scratch_folder(file) as folder:
         with Console().status(f"Checking {file}"):
             backup = archive.unpack(file, folder)
-        if backup.keys is None:
-            raise ProgramError(
-                f"{file} is from version 0.5; unset REDIS_URL and DATABASE_URL, restore it into "
-                "the embedded servers, and make a new backup"
-            )
         asyncio.run(_move(settings, backup, redis_url, database_url))
-    typer.echo("The game is restored. You can start the bot.")
+    typer.echo("The counts match, and the game is restored. You can start the bot.")
 
 
 @contextmanager
 def _make_scratch_folder(beside: Path) -> Iterator[Path]:
-    """The name is fixed, so that the next restore deletes what a killed one has left.
+    """Yield an empty folder beside a path. /tmp won't do, because it is often in memory.
 
-    /tmp won't do, because it is often in memory.
+    Its name is fixed, so that the next restore deletes what a killed one has left.
     """
     folder = beside.with_name(f"{beside.name}.restoring")
     with ExitStack() as stack:
@@ -142,67 +137,82 @@ async def _prepare_game(settings: Settings, redis_url: str, backup: archive.Unpa
 async def _move(
     settings: Settings, backup: archive.Unpacked, redis_url: str, database_url: str
 ) -> None:
-    assert backup.keys is not None  # noqa: S101 - the caller has checked it
+    if backup.keys is None:
+        raise ProgramError(
+            "this backup is from version 0.5; unset REDIS_URL and DATABASE_URL, restore it into "
+            "the embedded servers, and make a new backup"
+        )
+    source_url = f"sqlite:///{backup.database}"
     async with (
-        startup.open_database(
-            settings, f"sqlite:///{backup.database}", is_migrating=True
-        ) as source,
+        startup.open_database(settings, source_url, is_migrating=True) as source,
         startup.open_redis(redis_url) as redis,
         startup.connect_database(database_url) as database,
     ):
         with _explain_interruption():
             async with move.open_target(database) as target:
-                if await _needs_copy(settings, redis, target):
+                mark = await redis.get(redis_keys.RESTORE)
+                if mark == backup.checksum.encode() and await target.has_rows():
+                    await check_installation(settings, database, redis)
+                    typer.echo("An earlier restore has copied and counted everything already.")
+                else:
+                    await _refuse_existing_game(settings, redis, target)
                     await target.migrate()
-                    await redis.set(redis_keys.RESTORE, _COPYING)
+                    await write_even_if_full(redis, "SET", redis_keys.RESTORE, _COPYING)
                     await redis_dump.delete_keys(redis)
                     await redis_dump.load_keys(redis, backup.keys)
                     await _prepare_game(settings, redis_url, backup)
                     await _copy_rows(source, target)
-                    await _announce_commit(redis)
+                    await _compare_counts(backup, source, redis, target)
+                    await _announce_commit(redis, backup)
             await redis.delete(redis_keys.RESTORE)
 
 
-async def _needs_copy(settings: Settings, redis: RedisClient, target: move.Target) -> bool:
-    """Return False if an earlier restore was interrupted after its commit.
-
-    Raises:
-        ProgramError: a server holds a game.
-    """
-    mark = await redis.get(redis_keys.RESTORE)
+async def _refuse_existing_game(
+    settings: Settings, redis: RedisClient, target: move.Target
+) -> None:
+    """An unfinished restore is no game: it leaves its mark in Redis, and no rows."""
     if await target.has_rows():
-        if mark == _COMMITTING:
-            typer.echo("An earlier restore has copied everything already.")
-            return False
         raise ProgramError(
-            "the database in DATABASE_URL holds a game already; name an empty database", 2
+            "the database in DATABASE_URL holds a game already; use an empty database, as in "
+            "docs/deployment.md#move-to-postgresql",
+            2,
         )
-    if mark is None and await redis_dump.has_game(redis):
+    if await redis.exists(redis_keys.RESTORE):
+        return
+    if await redis_dump.has_game(redis):
         raise ProgramError(
             f"the Redis at {settings.redis_name} holds a game already; name an empty one in "
             "REDIS_URL",
             2,
         )
-    return True
 
 
 async def _copy_rows(source: Database, target: move.Target) -> None:
-    """Copy all rows, and compare and print their counts."""
+    async with source.reading() as sql:
+        counts = await move.count_rows(sql)
+    with Progress(disable=not Console().is_terminal) as progress:
+        task = progress.add_task("Copying rows", total=sum(counts.values()))
+        await target.copy_rows(source, partial(progress.advance, task))
+
+
+async def _compare_counts(
+    backup: archive.Unpacked, source: Database, redis: RedisClient, target: move.Target
+) -> None:
+    """Print the counts of rows and jobs, and raise `ProgramError` if they differ."""
     async with source.reading() as sql:
         saved = await move.count_rows(sql)
-    with Progress(disable=not Console().is_terminal) as progress:
-        task = progress.add_task("Copying rows", total=sum(saved.values()))
-        await target.copy_rows(source, partial(progress.advance, task))
     copied = await target.count_rows()
-    typer.echo(f"{'rows':<16}{'backup':>12}{'PostgreSQL':>12}")
-    for table, count in saved.items():
-        typer.echo(f"{table:<16}{count:>12,}{copied[table]:>12,}")
+    saved["jobs in Redis"] = backup.job_count
+    copied["jobs in Redis"] = await redis_dump.count_jobs(redis)
+    typer.echo(f"{'':<16}{'backup':>12}{'restored':>12}")
+    for name, count in saved.items():
+        typer.echo(f"{name:<16}{count:>12,}{copied[name]:>12,}")
     if copied != saved:
-        raise ProgramError("the row counts differ; stop all that uses the database, and try again")
+        raise ProgramError("the counts differ; check your servers, and run the same command again")
 
 
-async def _announce_commit(redis: RedisClient) -> None:
-    has_mark = await redis.set(redis_keys.RESTORE, _COMMITTING, xx=True)
+async def _announce_commit(redis: RedisClient, backup: archive.Unpacked) -> None:
+    has_mark = await redis.set(redis_keys.RESTORE, backup.checksum, xx=True)
     if not has_mark:
         raise ProgramError("Redis lost its data during the restore; run the same command again")
 

@@ -11,32 +11,37 @@ from typing import Any, Final, TypeVar
 
 from redis import Redis
 
+from bot.runtime.queues import GUESS_QUEUE, MESSAGE_QUEUE
 from engine import redis_keys
 from engine.lanes import RedisClient
 
 _BATCH_SIZE: Final = 500
 _ENCODING: Final = "latin-1"
 """Maps each byte to one character, so that JSON can hold any value."""
+_QUEUES: Final = f"emq:{{{GUESS_QUEUE}[.}}]*"
+"""Matches the keys of all three queues, and of their partitions."""
 
 T = TypeVar("T")
 
 
-def dump_keys(url: str) -> Iterator[list[Any]]:
-    """Yield the commands that recreate the keys of a server that nobody writes to.
+def save_keys(url: str, file: Path) -> None:
+    """Write the keys of a server that nobody writes to, as one JSON command a line.
 
     Locks, leases and rate limits are left out, because they would only delay the next bot.
     """
-    with Redis.from_url(url, decode_responses=True, encoding=_ENCODING) as redis:
-        for key in redis.scan_iter(count=_BATCH_SIZE):
-            if not key.startswith(redis_keys.BLOCKING_PREFIXES):
-                yield from _dump_key(redis, key)
+    with Redis.from_url(url, decode_responses=True, encoding=_ENCODING) as redis:  # noqa: SIM117 - one step a line
+        with file.open("w") as lines:
+            for key in redis.scan_iter(count=_BATCH_SIZE):
+                if not key.startswith(redis_keys.BLOCKING_PREFIXES):
+                    lines.writelines(f"{json.dumps(each)}\n" for each in _dump_key(redis, key))
 
 
 def _dump_key(redis: Any, key: str) -> Iterator[list[Any]]:
-    expires_ms = redis.pexpiretime(key)  # read first: a key that expires meanwhile has none
+    expires_ms = redis.pexpiretime(key)  # read it first, because the key may expire meanwhile
+    yield ["UNLINK", key]  # SCAN may return a key twice
     verb, entries = _read_entries(redis, key)
     for batch in _split(entries):
-        yield [verb, key, *chain(*batch)]
+        yield [verb, key, *chain.from_iterable(batch)]
     if expires_ms > 0:
         yield ["PEXPIREAT", key, expires_ms]
 
@@ -45,47 +50,52 @@ def _read_entries(redis: Any, key: str) -> tuple[str, Iterable[Iterable[Any]]]:
     """Return the command that writes a key's type, and its arguments for each element."""
     match redis.type(key):
         case "list":
-            return "RPUSH", zip(redis.lrange(key, 0, -1))
+            return "RPUSH", ([item] for item in redis.lrange(key, 0, -1))
         case "set":
-            return "SADD", zip(redis.sscan_iter(key, count=_BATCH_SIZE))
+            return "SADD", ([member] for member in redis.sscan_iter(key, count=_BATCH_SIZE))
         case "hash":
             return "HSET", redis.hscan_iter(key, count=_BATCH_SIZE)
         case "zset":
-            return "ZADD", map(reversed, redis.zscan_iter(key, count=_BATCH_SIZE))
-        case _:
-            value = redis.get(key)
-            return "SET", [] if value is None else [[value]]
-
-
-def save_keys(url: str, file: Path) -> None:
-    """Write the commands of `dump_keys` as JSON lines."""
-    with file.open("w") as lines:
-        for command in dump_keys(url):
-            print(json.dumps(command), file=lines)
+            members = redis.zscan_iter(key, count=_BATCH_SIZE)
+            return "ZADD", ([score, member] for member, score in members)
+    value = redis.get(key)
+    if value is None:
+        return "SET", []
+    return "SET", [[value]]
 
 
 async def load_keys(redis: RedisClient, file: Path) -> None:
-    """Run the commands that `save_keys` wrote. Their keys must not exist."""
+    """Run the commands that `save_keys` wrote."""
     with file.open() as lines:
         for batch in _split(lines):
             pipeline = redis.pipeline(transaction=False)
             for line in batch:
                 verb, *arguments = json.loads(line)
                 pipeline.execute_command(verb, *(str(it).encode(_ENCODING) for it in arguments))
-            await pipeline.execute()
+            # The pipeline's own error would quote the command, which may hold personal data.
+            for reply in await pipeline.execute(raise_on_error=False):
+                if isinstance(reply, Exception):
+                    raise reply
+
+
+async def count_jobs(redis: RedisClient) -> int:
+    """Count the guesses and updates in all states. Messages are rows of the outbox."""
+    counts = {}
+    async for key in redis.scan_iter(f"{_QUEUES}:jobs", count=_BATCH_SIZE):
+        if MESSAGE_QUEUE.encode() not in key:
+            counts[key] = await redis.hlen(key)
+    return sum(counts.values())
 
 
 async def has_game(redis: RedisClient) -> bool:
     """Whether a bot has used this server. Commands such as `doctor` leave only other keys."""
-    async for _ in redis.scan_iter("emq:{cm*}:jobs", count=_BATCH_SIZE):
-        return True
-    return bool(await redis.exists(redis_keys.INSTALLATION))
+    return bool(await redis.exists(redis_keys.INSTALLATION) or await count_jobs(redis))
 
 
 async def delete_keys(redis: RedisClient) -> None:
     """Delete the game's keys, except for the mark of a restore. Many servers forbid FLUSHDB."""
-    for prefix in (redis_keys.PREFIX, "codemojex:", "emq:{cm}", "emq:{cm."):
-        async for key in redis.scan_iter(f"{prefix}*", count=_BATCH_SIZE):
+    for pattern in (f"{redis_keys.PREFIX}*", "codemojex:*", _QUEUES):
+        async for key in redis.scan_iter(pattern, count=_BATCH_SIZE):
             if key != redis_keys.RESTORE.encode():
                 await redis.unlink(key)
 

@@ -72,6 +72,7 @@ async def forget_ban(services: Services, chat_ref: int, account_ref: int, ban: B
         chat = await rooms.find_chat_id(sql, chat_ref)
         if chat is not None:
             await ban_store.delete(sql, chat, ban_store.hash_account(account_ref), ban)
+    await schedule_expiry_purge(services, services.clock.now_ms())
 
 
 async def forget_all_mutes(services: Services, chat_ref: int) -> None:
@@ -79,6 +80,7 @@ async def forget_all_mutes(services: Services, chat_ref: int) -> None:
         chat = await rooms.find_chat_id(sql, chat_ref)
         if chat is not None:
             await ban_store.delete_mutes(sql, chat)
+    await schedule_expiry_purge(services, services.clock.now_ms())
 
 
 async def forget_ended_bans(services: Services) -> None:

@@ -19,6 +19,7 @@ from engine.service.admin.pause import (
     start_pause,
 )
 from engine.service.core.context import Outcome, Services
+from engine.service.core.purge import schedule_expiry_purge
 from engine.service.core.requests import OUTBOX_CAP, Request, run_room_command
 from engine.service.core.work import UnitOfWork
 from engine.store import bans, daily, digests, players as player_store, records, rooms, rounds
@@ -114,6 +115,7 @@ async def _apply_choice(work: UnitOfWork, request: Request, room: Room, choice: 
             await _ignore_player(work, room, PlayerId(value))
         case Setting.UNIGNORE:
             await bans.delete(sql, room.chat, value, Ban.IGNORED)
+            await schedule_expiry_purge(work.services, work.now_ms)
         case Setting.LANGUAGE:
             await rooms.update_chat(
                 sql, room.chat, language=value, is_language_chosen=room.is_private

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from subprocess import Popen
+from tempfile import TemporaryDirectory
 from typing import Any, Final
 from zipfile import ZipFile
 
@@ -15,9 +16,12 @@ import sqlalchemy as sa
 from pydantic import SecretStr
 from redis.asyncio import Redis
 
+from bot.cli import archive
 from bot.cli.process import serve_telegram
+from bot.runtime.installation import read_installation
 from bot.runtime.startup import connect_database, open_services
 from bot.runtime.valkey import EmbeddedValkey
+from bot.runtime.valkey_files import FOLDER
 from bot.settings import load_settings
 from engine import redis_keys
 from engine.game.messages import BoardUpdate
@@ -140,6 +144,7 @@ async def test_game_goes_on_after_the_move_with_every_row_guess_update_and_messa
         rooms = [Room(old, group.id), Room(old, paused_group.id)]
         await leave_work_in_each_state(*rooms)
         await inbox.take(build_updates(group, group.owner, "/help"))
+        await old.redis.set(redis_keys.POLLING_LOCK, "killed", ex=600)
         rows = await read_rows(old)
         guesses = [await read_guesses(old, room) for room in rooms]
 
@@ -161,6 +166,7 @@ async def test_game_goes_on_after_the_move_with_every_row_guess_update_and_messa
         assert await room.post(await room.wrong(3), ANA, message_id=77) is Outcome.REPEATED
         assert await private_chat(new, MIRA).post("/today", MIRA) is Outcome.REFUSED
         assert await new.redis.zcard(redis_keys.PURGES)
+        assert not await new.redis.exists(redis_keys.POLLING_LOCK)
         (played,) = await new.redis.keys("*:played:*")
         assert await new.redis.ttl(played) > 0
 
@@ -205,8 +211,8 @@ def write_bad_files(backup: Path) -> None:
     content = backup.read_bytes()
     backup.with_name("cut.zip").write_bytes(content[:-100])
     backup.with_name("flipped.zip").write_bytes(content[:200] + bytes(20) + content[220:])
-    with ZipFile(backup.with_name("newer.zip"), "w") as archive:
-        archive.writestr("manifest.json", json.dumps({"version": "99.0.0"}))
+    with ZipFile(backup.with_name("newer.zip"), "w") as newer:
+        newer.writestr("manifest.json", json.dumps({"version": "99.0.0"}))
 
 
 async def test_bad_file_or_setting_is_refused_before_anything_is_written(
@@ -228,24 +234,26 @@ async def test_bad_file_or_setting_is_refused_before_anything_is_written(
     assert not list(backup.parent.glob("*.restoring"))
 
 
-@pytest.mark.usefixtures("backup")
 async def test_only_an_unfinished_restore_is_overwritten(
-    codemojex: Run, redis: Redis, postgres: PostgresServer
+    codemojex: Run, backup: Path, redis: Redis, postgres: PostgresServer
 ) -> None:
     await codemojex("migrate")
     await codemojex("rooms")  # leaves keys, but no game
     assert (await codemojex("restore game.zip")).error == ""
     assert "DATABASE_URL holds a game" in (await codemojex("restore game.zip")).error
     other_database = postgres.url(postgres.create_database())
+    await redis.delete(redis_keys.INSTALLATION)  # the waiting guess is a game, too
     refused = await codemojex("restore game.zip", DATABASE_URL=other_database)
     assert "name an empty one in REDIS_URL" in refused.error
     assert await list_tables(other_database) == []
 
     await redis.set(redis_keys.RESTORE, "copying")  # the rows are those of another restore
     assert "DATABASE_URL holds a game" in (await codemojex("restore game.zip")).error
-    await redis.set(redis_keys.RESTORE, "committing")  # killed right after the commit
+    with TemporaryDirectory() as folder:
+        checksum = archive.unpack(backup, Path(folder)).checksum
+    await redis.set(redis_keys.RESTORE, checksum)  # killed right after the commit
     assert "has not finished" in (await codemojex("worker")).error
-    assert "has copied everything already" in (await codemojex("restore game.zip")).out
+    assert "has copied and counted everything already" in (await codemojex("restore game.zip")).out
     assert not await redis.exists(redis_keys.RESTORE)
 
 
@@ -270,6 +278,30 @@ async def test_no_bot_starts_after_a_killed_restore_and_the_same_command_finishe
     assert not list(backup.parent.glob("*.restoring"))
     async with open_services(load_settings(), redis_url, database_url) as services:
         assert await score_all(services) == 1
+
+
+@pytest.mark.parametrize("lost_key", [redis_keys.RESTORE, "emq:{cm}:jobs"])
+@pytest.mark.usefixtures("backup")
+async def test_restore_commits_nothing_if_redis_loses_keys_meanwhile(
+    codemojex: Run, redis: Redis, database_url: str, lost_key: str
+) -> None:
+    await codemojex("migrate")
+    async with connect_database(database_url) as database:
+        async with database.transaction() as sql:
+            await sql.execute(sa.text("SET LOCAL idle_in_transaction_session_timeout = 0"))
+            await sql.execute(sa.text("LOCK TABLE rounds IN SHARE MODE"))
+            restoring = asyncio.ensure_future(codemojex("restore game.zip"))
+            await wait_until(lambda: redis.exists(redis_keys.heartbeat(2)), "Redis is loaded")
+            await redis.delete(lost_key)
+        assert "run the same command again" in (await restoring).error
+        assert await read_installation(database) is None
+
+
+async def test_game_whose_queues_are_in_an_external_redis_is_not_saved_without_them(
+    codemojex: Run, backup: Path
+) -> None:
+    shutil.rmtree(backup.parent / HOME / FOLDER)
+    assert "in your own Redis" in (await codemojex("backup other.zip", **EMBEDDED)).error
 
 
 async def test_bot_does_not_start_afresh_beside_its_old_game(
