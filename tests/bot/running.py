@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager
-from typing import Any
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from pathlib import Path
+from typing import Any, Final
 
 from pydantic import SecretStr
 from telegram import Bot
 
+from bot.runtime.installation import claim_servers
 from bot.runtime.queues import GUESS_QUEUE, MESSAGE_QUEUE, UPDATE_QUEUE
+from bot.runtime.startup import open_services
+from bot.runtime.valkey import EmbeddedValkey
 from bot.settings import Settings, load_settings
 from bot.telegram.client import TelegramClient
 from bot.telegram.inbound.inbox import Inbox
@@ -22,6 +26,7 @@ from testbed.fake_telegram import FakeTelegram
 from testbed.ports import reserve_port
 from testbed.waiting import wait_until
 
+HOME: Final = Path(".data/telegram")
 RunBot = Callable[..., AbstractAsyncContextManager[Settings]]
 
 
@@ -43,6 +48,17 @@ async def wait_until_idle(telegram: FakeTelegram, redis: RedisClient) -> None:
         return not await redis.exists(*keys)  # one command, because work moves between the queues
 
     await wait_until(is_idle, "the bot is idle", poll_ms=10)
+
+
+@asynccontextmanager
+async def open_home(home: Path) -> AsyncIterator[Services]:
+    """Open the embedded servers as `codemojex up` does."""
+    with EmbeddedValkey(home) as server:
+        url = f"sqlite:///{home / 'codemojex.sqlite'}"
+        settings = load_settings().model_copy(update={"telegram_token": SecretStr("4242:test")})
+        async with open_services(settings, server.url, url, is_migrating=True) as services:
+            await claim_servers(settings, services, 4242)
+            yield services
 
 
 def choose_public_address() -> dict[str, str]:

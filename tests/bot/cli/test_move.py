@@ -35,8 +35,7 @@ from testbed.servers.postgres import PostgresServer
 from testbed.servers.tools import provide_redis_7, require
 from testbed.waiting import wait_until
 from tests.bot.cli import program
-from tests.bot.cli.test_backup import HOME, open_home
-from tests.bot.running import make_settings
+from tests.bot.running import HOME, make_settings, open_home
 from tests.bot.telegram.inbound.entry import build_updates, open_inbox
 from tests.engine.service.daily.playing import play, private_chat
 from tests.engine.service.deleting import finish_deletions, press_delete
