@@ -150,6 +150,8 @@ class MessageRemover:
         wait = await self._rate_limiter.reserve_call(location, Priority.REVEAL)
         if wait is not None:
             return False
-        async with self._rate_limiter.calling(location, Priority.REVEAL):
+        try:
             await self._bot.edit_message_reply_markup(location.chat_ref, message_id)
+        finally:
+            await self._rate_limiter.end_call(location, Priority.REVEAL)
         return True

@@ -377,6 +377,8 @@ class Chat:
         """
         old = self.members.get(user.id) or Member(user, "left")
         self.members[user.id] = Member(user, status, old.is_seen)
+        if user is self.telegram.bot and status == "administrator" and self.slow_mode_s:
+            self.telegram.limits.refuse(self.id, retry_after_s=0)  # ends the 429 of slow mode
         content = {
             "chat": self.fields,
             "from": self.owner.to_dict(),

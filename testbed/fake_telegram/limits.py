@@ -19,7 +19,6 @@ _GROUP_LIMIT: Final = (20, 60_000)
 """Calls per sliding window of 60 seconds."""
 _PRIVATE_LIMIT: Final = (3, 2_800)
 """One call per second with short bursts, allowing for 200 ms of network jitter."""
-_GLOBAL_CALLS_PER_SECOND: Final = 30
 _BAN_MS: Final = 10_000
 _MAX_HOLD_MS: Final = 8_000
 _IN_FLIGHT_MS: Final = 50
@@ -27,7 +26,7 @@ _IN_FLIGHT_MS: Final = 50
 
 
 class GlobalLimit(Enum):
-    """What happens to a call beyond 30 a second. We don't know which of these Telegram does."""
+    """What happens to a call beyond the global rate. We don't know which of these Telegram does."""
 
     NONE = auto()
     REFUSE = auto()
@@ -46,17 +45,20 @@ class RateLimits:
         is_unlimited: don't enforce the limits of each chat.
 
     Attributes:
-        global_limit: may be changed at any time.
+        global_limit, global_rate: may be changed at any time. The rate is in calls a second.
+        holds_slow_mode: hold a message that slow mode delays by up to 8 s, instead of refusing it.
     """
 
     def __init__(self, problems: list[str], *, is_unlimited: bool) -> None:
         self.global_limit = GlobalLimit.NONE
+        self.global_rate = 30
+        self.holds_slow_mode = False
         self._problems = problems
         self._is_unlimited = is_unlimited
         self._calls: defaultdict[int, deque[int]] = defaultdict(deque)
-        self._global_calls = deque[int](maxlen=_GLOBAL_CALLS_PER_SECOND)
+        self._global_calls = deque[int](maxlen=1_000)
         self._banned_until_ms = 0
-        self._last_messages_ms: dict[int, int] = {}
+        self._next_messages_ms: dict[int, int] = {}
         self._holds: dict[int, tuple[int, int]] = {}
 
     def refuse(self, chat_id: int, retry_after_s: int) -> ApiError:
@@ -75,7 +77,7 @@ class RateLimits:
         if self.global_limit is not GlobalLimit.NONE:
             await self._count_globally(chat)
         if not is_edit:
-            self._count_in_slow_mode(chat)
+            await self._count_in_slow_mode(chat)
         if not self._is_unlimited:
             self._count_in_chat(chat)
 
@@ -95,8 +97,8 @@ class RateLimits:
         if now_ms < self._banned_until_ms:
             raise self._refuse_until(chat, self._banned_until_ms)
         allowed_ms = now_ms
-        if len(self._global_calls) == _GLOBAL_CALLS_PER_SECOND:
-            allowed_ms = max(now_ms, self._global_calls[0] + 1_000)
+        if len(self._global_calls) >= self.global_rate:
+            allowed_ms = max(now_ms, self._global_calls[-self.global_rate] + 1_000)
         wait_ms = allowed_ms - now_ms
         if wait_ms and self.global_limit is GlobalLimit.BAN:
             self._banned_until_ms = now_ms + _BAN_MS
@@ -107,16 +109,17 @@ class RateLimits:
         self._global_calls.append(allowed_ms)
         await asyncio.sleep(wait_ms / 1_000)
 
-    def _count_in_slow_mode(self, chat: Chat) -> None:
+    async def _count_in_slow_mode(self, chat: Chat) -> None:
         is_admin = chat.members[chat.telegram.bot.id].status == "administrator"
         if not chat.slow_mode_s or is_admin:
             return
         now_ms = _now_ms()
-        if chat.id in self._last_messages_ms:
-            allowed_ms = self._last_messages_ms[chat.id] + chat.slow_mode_s * 1_000
-            if now_ms < allowed_ms:
-                raise self._refuse_until(chat, allowed_ms)
-        self._last_messages_ms[chat.id] = now_ms
+        allowed_ms = max(now_ms, self._next_messages_ms.get(chat.id, 0))
+        max_wait_ms = _MAX_HOLD_MS if self.holds_slow_mode else 0
+        if allowed_ms - now_ms > max_wait_ms:
+            raise self._refuse_until(chat, allowed_ms)
+        self._next_messages_ms[chat.id] = allowed_ms + chat.slow_mode_s * 1_000
+        await asyncio.sleep((allowed_ms - now_ms) / 1_000)
 
     def _count_in_chat(self, chat: Chat) -> None:
         now_ms = _now_ms()

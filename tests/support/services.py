@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Sequence
 
-from bot.telegram.rate_limiter import RateLimiter
+from bot.telegram.rate_limiter import Priority, RateLimiter
 from engine import redis_keys
 from engine.game.messages import Message, OutgoingMessage
 from engine.game.model import ChatLocation
@@ -64,7 +64,7 @@ async def age_jobs(services: Services, queue: str, seconds: int) -> None:
 
 
 async def slow_down(services: Services) -> None:
-    """Report a 429 in so many chats that the bot slows down to 28 calls a second."""
-    limiter = RateLimiter(services.redis, None)
-    for number in range(28):
-        await limiter.pause_chat(ChatLocation(-1 - number), 1_000)
+    """Report so many 429s that the bot slows down to 28 calls a second, for a minute."""
+    await services.redis.set(redis_keys.RECENT_SLOWDOWN, "")
+    await services.redis.set(redis_keys.EXCESS_REFUSALS, 199)
+    await RateLimiter(services.redis, None).end_call(ChatLocation(-1), Priority.ANSWER, 1_000)

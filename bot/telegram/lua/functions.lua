@@ -9,18 +9,11 @@ local now = time[1] * 1000 + math.floor(time[2] / 1000)
 local COUNTS_AFTER_RESPONSE_MS = 1001 -- `now` is rounded down
 local COUNTS_IN_FLIGHT_MS = 2000 -- at most, so that a call that hangs doesn't delay other chats
 
--- The last PROBE_MS of a slowdown are a probe, in which the limit doubles every DOUBLING_MS.
-local PROBE_MS = 120000
-local DOUBLING_MS = 20000
-
 local function read_ms_left(key) return math.max(call('PTTL', key), 0) end
 
--- Returns the calls a second that the slowdown allows now, or nil at full speed.
-local function read_slowdown(slowdown)
-  local rate = call('HGET', slowdown, 'rate')
-  if not rate then return nil end
-  local probed_ms = math.max(PROBE_MS - read_ms_left(slowdown), 0)
-  return math.floor(rate * 2 ^ (probed_ms / DOUBLING_MS))
+-- A shorter pause never replaces a longer one.
+local function pause_chat(pause, retry_after_ms)
+  call('SET', pause, '', 'PX', math.max(retry_after_ms, read_ms_left(pause)))
 end
 
 -- Returns how long a chat must wait for its next call, if it may get `size` calls in `window_ms`.

@@ -34,7 +34,7 @@ end
 local chat_wait = read_chat_wait(log, pause, size, window_ms, gap_ms)
 if chat_wait > 0 then return { chat_wait, 0 } end
 
-local rate = math.min(read_slowdown(slowdown) or math.huge, max_rate)
+local rate = math.min(tonumber(call('GET', slowdown)) or math.huge, max_rate)
 local global_wait = read_window_wait(all_calls, math.max(rate - headroom, 1))
 if bulk_calls then global_wait = math.max(global_wait, read_window_wait(bulk_calls, BULK_RATE)) end
 if global_wait > 0 then return { 0, global_wait } end

@@ -8,12 +8,10 @@ from telegram.error import (
     ChatMigrated,
     Forbidden,
     InvalidToken,
-    RetryAfter,
     TelegramError,
 )
 
 from bot.telegram import api
-from bot.telegram.retries import retry_after_ms
 from engine.game.messages import OutgoingMessage
 from engine.service.workers import delivery
 
@@ -39,8 +37,6 @@ def classify(
 ) -> delivery.DeliveryResult | None:
     """Return what a failed call means for its messages, or None if they may have been sent."""
     match error:
-        case RetryAfter():
-            return delivery.Postponed(retry_after_ms(error), "429", is_chat_limit=True)
         case ChatMigrated():
             return delivery.ChatMoved(error.new_chat_id)
         case Forbidden():

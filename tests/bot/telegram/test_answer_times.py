@@ -79,6 +79,24 @@ async def test_answer_is_backlogged_during_a_429_and_quiet_after_it(
     assert await count_answers(redis) == {"backlogged": 1, "quiet": 1}
 
 
+@pytest.mark.usefixtures("stopped_clock")
+async def test_answers_are_quiet_while_telegram_refuses_all_chats(
+    telegram: FakeTelegram, run_bot: RunBot, redis: Redis, ana: User
+) -> None:
+    groups = [telegram.supergroup("Room", ana) for _ in range(8)]
+    async with run_bot() as bot:
+        guesses = [await start_round(bot, group, ana) for group in groups]
+        await wait_until_idle(telegram, redis)
+        await redis.incrby("now_ms", 2_000)
+        async with hold_messages(telegram, redis):
+            for group, (_, wrong) in zip(groups, guesses, strict=True):
+                telegram.faults.append(Fault(chat=group, retry_after_s=1))
+                await group.send(ana, wrong)
+        for group in groups:
+            await group.wait_for("%👑")
+    assert await count_answers(redis) == {"backlogged": 3, "quiet": 5}
+
+
 async def test_guess_in_a_chat_that_another_process_holds_is_backlogged(
     telegram: FakeTelegram, run_bot: RunBot, redis: Redis, group: Chat, ana: User
 ) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterable
+from collections.abc import AsyncIterator
 from itertools import pairwise
 
 import pytest
@@ -14,34 +14,19 @@ from bot.telegram import rate_limiter
 from bot.telegram.rate_limiter import Priority, RateLimiter, read_slowdown
 from engine import redis_keys
 from engine.game.model import ChatLocation
+from engine.lanes.clients import connect
 from testbed.waiting import TIMEOUT_S, wait_until
+from tests.bot.telegram.guessing import NOW_MS
 
 _PRIVATE = ChatLocation(1, is_private=True)
 _NEVER_MS = 600_000
-_NOW_MS = 1_000_000_000
-_STOP_THE_CLOCK = """local function call(command, key, ...)
-  if command == 'TIME' then return { 0, redis.call('GET', 'now_ms') * 1000 } end
-  if command == 'PEXPIRE' then return redis.call(command, key, math.max(..., 60000)) end
-  return redis.call(command, key, ...)
-end"""
 
 
 @pytest.fixture
-async def stopped_clock(redis: Redis, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let the scripts read their time from the key ``now_ms``, and keep keys for a minute."""
-    load_script = rate_limiter._load_script
-
-    def load_with_stopped_clock(name: str) -> str:
-        return load_script(name).replace("local call = redis.call", _STOP_THE_CLOCK)
-
-    monkeypatch.setattr(rate_limiter, "_load_script", load_with_stopped_clock)
-    await redis.set("now_ms", _NOW_MS)
-
-
-@pytest.fixture
-def limiter(redis: Redis, stopped_clock: None) -> RateLimiter:  # noqa: ARG001 - must come first
+async def limiter(redis_url: str, stopped_clock: None) -> AsyncIterator[RateLimiter]:  # noqa: ARG001 - must come first
     """The default: no global limit."""
-    return RateLimiter(redis, None)
+    async with connect(redis_url) as redis:
+        yield RateLimiter(redis, None)
 
 
 def group(number: int) -> ChatLocation:
@@ -59,13 +44,13 @@ async def count_burst(limiter: RateLimiter, priority: Priority) -> int:
 async def call_greedily(limiter: RateLimiter, redis: Redis, priority: Priority) -> list[int]:
     """Make 60 calls in group 0, and skip the waits. Return their times."""
     times_ms: list[int] = []
-    now_ms = _NOW_MS
+    now_ms = NOW_MS
     while len(times_ms) < 60:
         if wait := await limiter.reserve_call(group(0), priority):
             now_ms = await redis.incrby("now_ms", wait.delay_ms)
             continue
-        async with limiter.calling(group(0), priority):
-            times_ms.append(now_ms)
+        await limiter.end_call(group(0), priority)
+        times_ms.append(now_ms)
     return times_ms
 
 
@@ -78,17 +63,14 @@ def find_shortest_span_ms(times_ms: list[int], count: int) -> int:
 async def record_responses(redis: Redis, count: int) -> None:
     """Pretend that ``count`` calls, and no others, have just ended."""
     await redis.delete(redis_keys.RECENT_CALLS)
-    counts_until_ms = _NOW_MS + 1_000
+    counts_until_ms = NOW_MS + 1_000
     await redis.zadd(redis_keys.RECENT_CALLS, {str(it): counts_until_ms for it in range(count)})
 
 
-async def refuse(limiter: RateLimiter, numbers: Iterable[int]) -> None:
-    await asyncio.gather(*(limiter.pause_chat(group(number), 1_000) for number in numbers))
-
-
-async def skip_slowdown(redis: Redis, skipped_ms: int) -> None:
-    left_ms = await redis.pttl(redis_keys.SLOWDOWN)
-    await redis.pexpire(redis_keys.SLOWDOWN, left_ms - skipped_ms)
+async def end_calls(limiter: RateLimiter, numbers: range, retry_after_ms: int = 0) -> list[bool]:
+    """End one call in each of these groups."""
+    ends = [limiter.end_call(group(number), Priority.ANSWER, retry_after_ms) for number in numbers]
+    return await asyncio.gather(*ends)
 
 
 # The limits of a chat
@@ -131,8 +113,8 @@ async def test_private_chat_gets_a_call_a_second_after_the_last_response(
     limiter: RateLimiter, redis: Redis
 ) -> None:
     assert await limiter.reserve_call(_PRIVATE, Priority.ANSWER) is None
-    async with limiter.calling(_PRIVATE, Priority.ANSWER):
-        await redis.incrby("now_ms", 5_000)  # a slow call
+    await redis.incrby("now_ms", 5_000)  # a slow call
+    await limiter.end_call(_PRIVATE, Priority.ANSWER)
     wait = await limiter.reserve_call(_PRIVATE, Priority.REVEAL)
     assert wait is not None
     assert wait.is_chat_limit
@@ -148,7 +130,7 @@ async def test_call_rejected_for_its_content_does_not_count(limiter: RateLimiter
 @pytest.mark.usefixtures("stopped_clock")
 async def test_clock_set_back_does_not_delay_chats(redis: Redis) -> None:
     limiter = RateLimiter(redis, 28)
-    an_hour_later_ms = _NOW_MS + 3_600_000
+    an_hour_later_ms = NOW_MS + 3_600_000
     await redis.rpush(redis_keys.chat_calls(group(0).chat_ref), *[an_hour_later_ms] * 20)
     await redis.zadd(redis_keys.RECENT_CALLS, {str(it): an_hour_later_ms for it in range(28)})
     async with asyncio.timeout(TIMEOUT_S):
@@ -174,23 +156,25 @@ async def test_processes_share_the_operators_bound_and_the_bulk_limit_despite_va
 
     async def call(number: int) -> None:
         limiter = processes[number % 2]
-        assert await limiter.reserve_call(group(number), priority) is None
-        async with limiter.calling(group(number), priority):
-            await asyncio.sleep(0.3 if number < rate else 0)  # the network gets faster
-            received_ms.append(time.time_ns() // 1_000_000)
+
+        async def reserve() -> bool:
+            return await limiter.reserve_call(group(number), priority) is None
+
+        await wait_until(reserve, "the call is reserved", poll_ms=100)
+        await asyncio.sleep(0.3 if number < rate else 0)  # the network gets faster
+        received_ms.append(time.time_ns() // 1_000_000)
+        await limiter.end_call(group(number), priority)
 
     await asyncio.gather(*map(call, range(2 * rate)))
     assert find_shortest_span_ms(received_ms, rate + 1) >= 1_000
 
 
-async def test_answers_do_not_wait_for_digests(limiter: RateLimiter) -> None:
+async def test_digest_beyond_the_bulk_limit_gets_a_wait_and_delays_no_answer(
+    limiter: RateLimiter,
+) -> None:
     digests = [limiter.reserve_call(group(number), Priority.DIGEST) for number in range(21)]
-    sending = asyncio.gather(*digests)
-    for number in range(100, 130):
-        assert await limiter.reserve_call(group(number), Priority.ANSWER) is None
-    assert not sending.done()
-    sending.cancel()
-    await asyncio.gather(sending, return_exceptions=True)
+    assert (await asyncio.gather(*digests)).count(None) == 20
+    assert await limiter.reserve_call(group(100), Priority.ANSWER) is None
 
 
 @pytest.mark.usefixtures("stopped_clock")
@@ -215,7 +199,7 @@ async def test_call_passes_the_line_only_if_calls_are_left_for_the_whole_line(
         lengths = limiter._line_lengths
         await wait_until(lambda: lengths.total() == len(waiting), "the call waits in line")
 
-    await refuse(limiter, range(28))
+    await redis.set(redis_keys.SLOWDOWN, 28)
     async with asyncio.timeout(TIMEOUT_S), limiter._lines[Priority.ANSWER]:  # the line stands still
         await join_line(used_calls=26)
         await join_line(used_calls=25)
@@ -240,92 +224,54 @@ async def test_starving_refresh_gets_the_priority_of_an_answer(
 # 429s
 
 
-async def test_repeated_429s_in_a_few_chats_cause_no_slowdown(
-    limiter: RateLimiter, redis: Redis
-) -> None:
-    for number in [*range(27)] * 3:
-        await limiter.pause_chat(group(number), _NEVER_MS)
-    assert await read_slowdown(redis) is None
-    assert await limiter.reserve_call(group(0), Priority.REVEAL) is not None
-
-
 async def test_shorter_retry_after_does_not_end_a_longer_one(limiter: RateLimiter) -> None:
-    await limiter.pause_chat(group(0), _NEVER_MS)
+    await limiter.end_call(group(0), Priority.ANSWER, _NEVER_MS)
     await limiter.pause_chat(group(0), 1_000)  # a deletion was in flight beside the message
     assert await limiter.read_chat_wait_ms(group(0), Priority.REVEAL) > 1_000
 
 
-async def test_small_share_of_refused_chats_does_not_slow_down_a_big_bot(
+async def test_slow_mode_in_199_groups_at_once_causes_no_slowdown_however_often(
     limiter: RateLimiter, redis: Redis
 ) -> None:
-    await record_responses(redis, 300)
-    await refuse(limiter, range(60))
+    for _ in range(3):
+        await end_calls(limiter, range(199))
+        assert not any(await end_calls(limiter, range(200, 399), retry_after_ms=10_000))
+        await redis.incrby("now_ms", 10_000)
     assert await read_slowdown(redis) is None
 
 
-async def test_chats_refused_over_ten_seconds_ago_do_not_slow_the_bot_down(
-    limiter: RateLimiter, redis: Redis
+@pytest.mark.parametrize(("accepted", "rate"), [(100, 90), (0, 28)])
+async def test_excess_of_200_refusals_slows_all_processes_down_to_what_telegram_accepts(
+    limiter: RateLimiter, redis: Redis, accepted: int, rate: int
 ) -> None:
-    refused_ms = _NOW_MS - 11_000
-    await redis.zadd(redis_keys.REFUSED_CHATS, {str(it): refused_ms for it in range(90)})
-    await refuse(limiter, [0])
-    assert await read_slowdown(redis) is None
-
-
-async def test_many_refused_chats_slow_all_processes_down_to_what_telegram_accepts(
-    limiter: RateLimiter, redis: Redis
-) -> None:
-    await record_responses(redis, 100)
-    await refuse(limiter, range(50))
-    assert await read_slowdown(redis) == 45
+    await end_calls(limiter, range(accepted))
+    await end_calls(limiter, range(100, 300), retry_after_ms=1_000)
+    assert await read_slowdown(redis) == rate
     other_process = RateLimiter(redis, None)
-    assert await other_process.reserve_call(group(100), Priority.REFRESH) is not None
+    assert await other_process.reserve_call(group(300), Priority.REFRESH) is not None
 
 
-async def test_slowdown_never_goes_below_28_calls_a_second(
+async def test_slowdown_lasts_five_seconds_at_first_and_a_minute_if_it_soon_happens_again(
     limiter: RateLimiter, redis: Redis
 ) -> None:
-    await refuse(limiter, range(90))
-    assert await read_slowdown(redis) == 28
+    await end_calls(limiter, range(450), retry_after_ms=1_000)  # many were in flight
+    assert await redis.pttl(redis_keys.SLOWDOWN) <= 5_000
+    await redis.delete(redis_keys.SLOWDOWN)  # it has expired
+    await end_calls(limiter, range(200), retry_after_ms=1_000)
+    assert 30_000 < await redis.pttl(redis_keys.SLOWDOWN) <= 60_000
 
 
-async def test_refused_chats_never_raise_the_rate(limiter: RateLimiter, redis: Redis) -> None:
-    await refuse(limiter, range(28))
-    await record_responses(redis, 100)
-    await refuse(limiter, range(50))
-    assert await read_slowdown(redis) == 28
-
-
-async def test_no_slowdown_is_reported_if_the_operators_bound_is_as_low(redis: Redis) -> None:
-    await refuse(RateLimiter(redis, 28), range(90))
-    assert await read_slowdown(redis) is None
-
-
-async def test_one_more_refused_chat_does_not_prolong_a_slowdown(
-    limiter: RateLimiter, redis: Redis
+@pytest.mark.parametrize("bound", [0, 28])
+async def test_no_slowdown_is_reported_if_limits_are_off_or_the_operators_bound_is_as_low(
+    redis: Redis, bound: int
 ) -> None:
-    await refuse(limiter, range(28))
-    await skip_slowdown(redis, 20_000)
-    await refuse(limiter, [28])
-    await skip_slowdown(redis, 30_000)
-    assert await read_slowdown(redis) in range(56, 80)
-
-
-async def test_each_failed_probe_doubles_the_wait_and_full_speed_returns_within_six_minutes(
-    limiter: RateLimiter, redis: Redis
-) -> None:
-    for delay_s in (30, 60, 120, 240, 240):
-        await refuse(limiter, range(56))  # the last 28 were in flight, so no probe has failed
-        await skip_slowdown(redis, (delay_s - 10) * 1_000)
-        assert await read_slowdown(redis) == 28
-        await skip_slowdown(redis, 30_000)
-        assert await read_slowdown(redis) in range(56, 80)
-    await skip_slowdown(redis, 100_000)
+    await redis.set(redis_keys.EXCESS_REFUSALS, 199)
+    await end_calls(RateLimiter(redis, bound), range(1), retry_after_ms=1_000)
     assert await read_slowdown(redis) is None
 
 
 async def test_zero_switches_all_limits_off(redis: Redis) -> None:
     limiter = RateLimiter(redis, 0)
-    await refuse(limiter, range(30))
+    await limiter.pause_chat(group(0), _NEVER_MS)
     for _ in range(30):
         assert await limiter.reserve_call(group(0), Priority.DIGEST) is None

@@ -11,7 +11,6 @@ from bot.settings import Settings
 from engine import ids, redis_keys
 from engine.game.messages import AdminAction, GuessResult, Message, ScoredGuess
 from engine.ids import PlayerId
-from engine.lanes import State
 from engine.service.core.context import Services
 from engine.service.core.directory import read_rooms
 from engine.service.core.work import unit_of_work
@@ -21,7 +20,7 @@ from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, Fault, User
 from testbed.rounds import live_boards, read_round, start_round
 from testbed.waiting import wait_until
 from tests.bot.running import wait_until_idle
-from tests.bot.telegram.guessing import hold_messages, wait_for_scored
+from tests.bot.telegram.guessing import hold_messages, skip_resend_delay, wait_for_scored
 
 pytestmark = [
     pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True),
@@ -30,15 +29,6 @@ pytestmark = [
 
 _STRETCH = 100
 """Delays last this many times longer, so that only the test ends them."""
-
-
-async def skip_resend_delay(services: Services) -> int:
-    """Wait until a message is scheduled, and make it due. Return the delay that it had left."""
-    lanes = services.messages.queues[0]
-    (job,) = await wait_until(lambda: lanes.inspector.browse(State.SCHEDULED), "it is scheduled")
-    await services.redis.zadd("emq:{cm.notify}:schedule", {job.group + job.id: 0}, xx=True)
-    await lanes.wake()
-    return job.at_ms - services.clock.now_ms()
 
 
 def lose_sends(chat: Chat, times: int) -> None:
