@@ -80,8 +80,7 @@ class Call:
         """The messages for which a duplicate is better than a loss."""
         if self.is_board or self.menu_id is not None:
             return self.messages
-        endings = RoundOver | DailyFinished
-        return [message for message in self.messages if isinstance(message.content, endings)]
+        return [message for message in self.messages if _is_result(message.content)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,28 +92,16 @@ class BoardPosition:
 
 
 def render_reveal(
-    room: Room,
-    reveal: OutgoingMessage,
-    messages: Sequence[OutgoingMessage],
-    renderer: Renderer,
-    bot_link: str,
-    *,
-    is_late: bool,
+    room: Room, reveal: OutgoingMessage, renderer: Renderer, bot_link: str, *, is_late: bool
 ) -> Call:
     """Render the end of a round. It replaces the board, so that everyone sees who won.
 
-    Earlier scores of that round are dropped. ``is_late``: the board already shows the next round,
-    so it stays.
+    ``is_late``: the board already shows the next round, so it stays.
     """
     html = renderer.render(reveal.content)
     keyboard = keyboards.build_keyboard(renderer, room, reveal.content, bot_link)
-    earlier = messages[: messages.index(reveal)]
-    round_id = _find_round(reveal.content)
-    of_round = [message for message in earlier if _find_round(message.content) == round_id]
-    useless = [message for message in of_round if _is_counted_answer(message.content)]
-    untimed = [replace(message, received_ms=None) for message in useless]
     method = CallMethod.SEND if is_late else CallMethod.REPLACE_BOARD
-    return Call(method, [reveal, *untimed], html, keyboard, reveal.reply_to, Priority.REVEAL)
+    return Call(method, [reveal], html, keyboard, reveal.reply_to, Priority.REVEAL)
 
 
 def find_board_messages(
@@ -315,12 +302,25 @@ def find_reveal(messages: Sequence[OutgoingMessage]) -> OutgoingMessage | None:
 
 
 def find_outdated(
-    messages: Sequence[OutgoingMessage], open_round: Round | None
+    room: Room, messages: Sequence[OutgoingMessage], open_round: Round | None
 ) -> list[OutgoingMessage]:
-    """Return the announcements that a round is about to end, if it has ended meanwhile."""
+    """Return the counted scores of ended rounds, and the notices that they are about to end.
+
+    A private chat has no other list of its scores, so it loses only those that a reveal overtakes.
+    """
     open_id = open_round.id if open_round else None
-    actions = [message for message in messages if isinstance(message.content, AdminAction)]
-    return [action for action in actions if _find_round(action.content) not in {None, open_id}]
+    contents = [message.content for message in messages]
+    revealed = {content.round for content in contents if isinstance(content, RoundOver)}
+
+    def is_outdated(content: Message) -> bool:
+        round_id = _find_round(content)
+        if round_id in {None, open_id}:
+            return False
+        if _is_counted_answer(content):
+            return not room.is_private or round_id in revealed
+        return isinstance(content, AdminAction)
+
+    return [message for message in messages if is_outdated(message.content)]
 
 
 def find_board_updates(messages: Sequence[OutgoingMessage]) -> list[OutgoingMessage]:
@@ -341,3 +341,7 @@ def _is_for_board(content: Message, round_id: RoundId) -> bool:
 
 def _is_counted_answer(content: Message) -> bool:
     return isinstance(content, GuessResult) and content.outcome not in UNCOUNTED_OUTCOMES
+
+
+def _is_result(content: Message) -> bool:
+    return _is_counted_answer(content) or isinstance(content, RoundOver | DailyFinished)

@@ -154,7 +154,7 @@ async def test_unconfirmed_answer_is_not_timed(
 ) -> None:
     async with run_bot() as bot:
         _, wrong = await start_round(bot, group, ana)
-        telegram.faults.append(Fault(chat=group, times=5, drops=True))
+        telegram.faults.append(Fault(chat=group, times=9, drops=True))
         await group.send(ana, wrong)
         await group.wait_for("%👑")
     assert await count_answers(redis) == {}

@@ -17,6 +17,7 @@ from engine.service.core.work import unit_of_work
 from engine.service.play.rounds import end_round
 from engine.service.workers import delivery
 from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, Fault, User
+from testbed.room import unsent
 from testbed.rounds import live_boards, read_round, start_round
 from testbed.waiting import wait_until
 from tests.bot.running import wait_until_idle
@@ -75,7 +76,7 @@ async def test_lost_result_of_the_daily_is_sent_again(
     await private.wait_for("with your first guess!")
 
 
-async def test_unconfirmed_reveal_is_sent_five_times_over_a_minute(
+async def test_unconfirmed_reveal_is_sent_seven_times_over_five_minutes(
     services: Services, bot: Settings, group: Chat, ana: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stretched_ms = [_STRETCH * delay_ms for delay_ms in delivery._RESEND_DELAYS_MS]
@@ -85,13 +86,65 @@ async def test_unconfirmed_reveal_is_sent_five_times_over_a_minute(
     group.telegram.faults.append(Fault("sendMessage", group, times=99, drops=True))
     await group.send(ana, right)
     skipped_ms = 0
-    for attempt in range(1, 5):
+    for attempt in range(1, 7):
         await group.wait_for("cracked it", attempt)
         assert live_boards(group)
         skipped_ms += await skip_resend_delay(services)
     await wait_until(lambda: not live_boards(group), "the bot has given up")
-    assert sum("cracked it" in sent.text for sent in group.sent) == 5
-    assert skipped_ms / _STRETCH > 60_000
+    assert sum("cracked it" in sent.text for sent in group.sent) == 7
+    assert skipped_ms / _STRETCH > 300_000
+
+
+async def test_lost_score_in_a_private_chat_is_sent_again(
+    telegram: FakeTelegram, bot: Settings, ana: User
+) -> None:
+    private = telegram.private(ana)
+    _, wrong = await start_round(bot, private, ana)
+    await private.send(ana, "/rules")  # the score then needs a message of its own
+    await private.wait_for("The rules")
+    lose_sends(private, 1)
+    await private.send(ana, wrong)
+
+    def is_answered() -> bool:
+        return any(wrong in sent.text and not sent.is_edit for sent in private.sent)
+
+    await wait_until(is_answered, "the score has its own message")
+
+
+async def test_lost_score_of_an_ended_round_is_dropped_in_a_group(
+    services: Services, bot: Settings, group: Chat, ana: User, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(delivery, "_RESEND_DELAYS_MS", [600_000])
+    telegram = group.telegram
+    right, wrong = await start_round(bot, group, ana)
+    telegram.faults.append(Fault("editMessageText", group, status=500, drops=True))
+    for guess in (wrong, right):
+        await group.send(ana, guess)
+        await wait_until_idle(telegram, services.redis)
+    await start_round(bot, group, ana)
+    await skip_resend_delay(services)
+
+    async def is_outbox_empty() -> bool:
+        return not await unsent(services)
+
+    await wait_until(is_outbox_empty, "the score is settled")
+    assert len(group.sent) == 3, "two boards and the reveal"
+
+
+async def test_slow_response_to_a_board_causes_no_second_one(
+    telegram: FakeTelegram,
+    bot: Settings,
+    redis: Redis,
+    group: Chat,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    _, wrong = await start_round(bot, group, group.owner)
+    monkeypatch.setattr("bot.telegram.api._TIMEOUT_S", 0.1)  # the timeout of other calls
+    telegram.faults.append(Fault(chat=group, times=2, delay_ms=300))
+    for _ in ("edited", "moved"):
+        await group.send(group.owner, wrong)
+        await wait_until_idle(telegram, redis)
+    assert not await redis.hget("emq:{cm.notify}:state", "failures")
 
 
 async def test_later_messages_neither_wait_for_a_resend_nor_hasten_it(
