@@ -152,7 +152,7 @@ async def unsent(services: Services) -> list[OutgoingMessage]:
             .scalars()
             .all()
         )
-        delivery = await find_delivery(sql, ids)
+    delivery = await find_delivery(services.database, ids)
     return delivery.unsent if delivery else []
 
 

@@ -122,13 +122,14 @@ async def test_lost_score_of_an_ended_round_is_dropped_in_a_group(
         await group.send(ana, guess)
         await wait_until_idle(telegram, services.redis)
     await start_round(bot, group, ana)
+    await wait_until_idle(telegram, services.redis)
     await skip_resend_delay(services)
 
     async def is_outbox_empty() -> bool:
         return not await unsent(services)
 
     await wait_until(is_outbox_empty, "the score is settled")
-    assert len(group.sent) == 3, "two boards and the reveal"
+    assert not any(wrong in sent.text for sent in group.sent[2:])
 
 
 async def test_slow_response_to_a_board_causes_no_second_one(

@@ -75,8 +75,7 @@ async def test_one_of_two_boards_remains(
     room = Room(services, group.id)
     await room.post("/newgame")
     resumes = [await send_and_stall(services, client) for _ in order]
-    for index in order:
-        await resumes[index]()
+    await asyncio.gather(*(resumes[index]() for index in order))
     await assert_board_count(room, group, 1)
 
 

@@ -59,8 +59,7 @@ async def test_unsent_reveal_survives_and_votes_are_dropped(database_url: str) -
         for message_id, body in bodies.items():
             await old.execute(text(_ADD_MESSAGE), {"id": message_id, "body": body})
     await upgrade(database)
-    async with database.reading() as sql:
-        delivery = await find_delivery(sql, list(bodies))
+    delivery = await find_delivery(database, list(bodies))
     await database.close()
     assert delivery is not None
     (reveal,) = delivery.unsent

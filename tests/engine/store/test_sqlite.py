@@ -1,12 +1,9 @@
 """An SQLite file that several tasks and processes use."""
 
 import asyncio
-from functools import partial
 
 import pytest
 
-from engine.game.model import Limits
-from engine.store import plans
 from engine.store.database import Database
 
 
@@ -42,15 +39,3 @@ async def test_a_cancelled_writer_leaves_no_lock(migrated_database_url: str) -> 
         await writer
     await _write(database)
     await database.close()
-
-
-@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
-async def test_shared_commit_stores_every_write(migrated_database_url: str) -> None:
-    database = Database(migrated_database_url)
-    names = {"bronze", "silver", "gold"}
-    writes = [partial(plans.save, name=name, limits=Limits()) for name in names]
-    await asyncio.gather(*map(database.autocommit_shared, writes))
-    async with database.reading() as sql:
-        stored = await plans.get_all(sql)
-    await database.close()
-    assert stored.keys() >= names

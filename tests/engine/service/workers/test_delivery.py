@@ -1,0 +1,83 @@
+"""Concurrent deliveries share their SQL statements, but not their troubles."""
+
+import asyncio
+from collections.abc import Sequence
+
+import pytest
+import sqlalchemy as sa
+
+from engine.game.messages import OutgoingMessage
+from engine.game.model import BoardMessage, Room as RoomModel, Round
+from engine.lanes import Exclusive
+from engine.service.core.context import Services
+from engine.service.play.views import read_board
+from engine.service.workers.delivery import DeliveryResult, Sent, deliver
+from engine.service.workers.timing import AnswerTimer
+from engine.store.statements import Connection
+from testbed.room import Room, SilentMessenger, score_all, unsent
+from testbed.waiting import TIMEOUT_S
+from tests.support.databases import on_both, on_postgres
+
+
+class BoardMessenger(SilentMessenger):
+    async def send(
+        self, _room: RoomModel, open_round: Round | None, messages: Sequence[OutgoingMessage]
+    ) -> DeliveryResult:
+        assert open_round is not None
+        return Sent(messages, BoardMessage(7, open_round.id))
+
+
+async def open_rooms(services: Services) -> list[Room]:
+    """Open four rounds, with no to three guesses."""
+    rooms = [Room(services, -1 - number) for number in range(4)]
+    for count, room in enumerate(rooms):
+        await room.post("/newgame")
+        for number in range(count):
+            await room.post(await room.wrong(number))
+    await score_all(services)
+    return rooms
+
+
+@on_both
+async def test_boards_share_one_statement_and_each_shows_its_own_round(
+    services: Services, statements: list[str]
+) -> None:
+    rounds = [await room.round() for room in await open_rooms(services)]
+    alone = [await read_board(services, round_) for round_ in rounds]
+    statements.clear()
+    together = await asyncio.gather(*(read_board(services, round_) for round_ in rounds))
+    assert len(statements) == 1
+    assert [len(board.latest) for board in together] == [0, 1, 2, 3]
+    assert [(it.latest, it.best) for it in together] == [(it.latest, it.best) for it in alone]
+
+
+@on_postgres
+@pytest.mark.parametrize("table", ["rooms", "outbox"])
+async def test_locked_row_delays_only_its_own_chat(services: Services, table: str) -> None:
+    await open_rooms(services)
+    exclusive = Exclusive(max_groups=1, quantum=10)
+    lanes = services.messages.queues[0]
+    claims = [await lanes.claim(10, 600_000, exclusive=exclusive) for _ in range(4)]
+    locked_chat = claims[0][0].group
+    timer = AnswerTimer(services)
+    async with services.database.transaction() as sql:
+        lock = sa.text(f"SELECT FROM {table} WHERE chat = :chat FOR UPDATE")
+        await sql.execute(lock, {"chat": locked_chat})
+        deliveries = [deliver(services, BoardMessenger(), timer, jobs) for jobs in claims]
+        locked, *others = map(asyncio.create_task, deliveries)
+        await asyncio.wait_for(asyncio.gather(*others), TIMEOUT_S)
+        assert {message.chat for message in await unsent(services)} == {locked_chat}
+    await locked
+    assert await unsent(services) == []
+
+
+@on_both
+async def test_bad_request_fails_alone(services: Services) -> None:
+    async def parse(sql: Connection, texts: list[str]) -> list[int]:
+        found = await sql.execute(sa.text(f"SELECT {', '.join(texts)}"))
+        return list(found.one())
+
+    reads = [services.database.read_batched(parse, text) for text in ("1", "bad", "3")]
+    first, bad, last = await asyncio.gather(*reads, return_exceptions=True)
+    assert (first, last) == (1, 3)
+    assert isinstance(bad, Exception)
