@@ -12,36 +12,42 @@ import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from statistics import median, quantiles
+from statistics import quantiles
 from typing import Final
 
 import uvloop
 
 from benchmarks.figure import Figure, compare_with_baseline
 from benchmarks.typing_group import INTERVAL_S, TypingGroup, list_pythons, run_up
-from testbed.fake_telegram import FakeTelegram, GlobalLimit
+from testbed.fake_telegram import FakeTelegram, Fault, GlobalLimit
 
 _SLOW_MODE_S: Final = 10
 _SLOW_MODE_GUESSES: Final = 3
 """Per interval, so that the board must move more often than slow mode allows."""
 _WINNING_GROUPS: Final = 40
-_MAX_RECOVERY_S: Final = 660
+_HICCUP_AT_S: Final = 5
+_RECOVERY_S: Final = 15
 
 
 @dataclass(frozen=True, slots=True)
 class _Plan:
-    """``slow_groups`` and ``winning_groups`` play beside ``groups``."""
+    """``slow_groups`` and ``winning_groups`` play beside ``groups``.
+
+    With ``hiccup_s``, only the guesses from ``_RECOVERY_S`` after its start are timed.
+    """
 
     groups: int = 500
     limit: GlobalLimit = GlobalLimit.NONE
+    rate: int = 30
     slow_groups: int = 0
+    holds_slow_mode: bool = False
+    hiccup_s: int = 0
     winning_groups: int = 0
     duration_s: int = 60
 
 
 @dataclass(frozen=True, slots=True)
 class _Run:
-    p50_ms: float
     p95_ms: float
     messages_per_s: float
     refused_percent: float
@@ -51,40 +57,35 @@ class _Run:
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
     if is_quick:
-        yield from _report_waits(_Plan(duration_s=20), aim="")
+        yield from _report_waits("no limit", _Plan(duration_s=20))
         return
-    yield from _measure_slow_mode(_Plan(groups=100))
-    yield from _measure_slow_mode(_Plan())
-    yield from _report_waits(_Plan(), aim="0.02x")
-    yield from _report_waits(_Plan(groups=1_000), aim="0.05x")
-    yield from _report_rate(_Plan(limit=GlobalLimit.REFUSE), aim="1x")
-    yield from _report_rate(_Plan(limit=GlobalLimit.BAN, duration_s=300), aim="0.8x")
-    yield from _report_rate(_Plan(limit=GlobalLimit.HOLD, winning_groups=_WINNING_GROUPS), aim="1x")
-    yield Figure("full speed after Telegram stops refusing", uvloop.run(_recover()), "s", aim="600")
+    quiet = _Plan(groups=300, duration_s=30)
+    yield from _report_waits("no limit", quiet)
+    aim = "twice that with no limit, or 300"
+    yield from _report_waits("150 more in slow mode", replace(quiet, slow_groups=150), aim)
+    held = replace(quiet, slow_groups=100, holds_slow_mode=True)
+    yield from _report_waits("100 more are held", held, aim)
+    many = _Plan(groups=1_000, duration_s=35)
+    yield from _report_waits("no limit", many)
+    yield from _report_waits("after a hiccup", replace(many, hiccup_s=4), "as with no limit")
+    yield from _report_rate(_Plan(limit=GlobalLimit.REFUSE), "0.9x 0.5.0")
+    yield from _report_rate(_Plan(limit=GlobalLimit.BAN, duration_s=120), "0.9x 0.5.0")
+    yield from _report_rate(_Plan(limit=GlobalLimit.HOLD, winning_groups=_WINNING_GROUPS))
+    yield from _report_rate(_Plan(groups=1_500, limit=GlobalLimit.REFUSE, rate=100), "70")
 
 
 def _run_versions(plan: _Plan) -> list[_Run]:
     return [uvloop.run(_play(python, plan)) for python in list_pythons()]
 
 
-def _report_waits(plan: _Plan, aim: str) -> Iterator[Figure]:
+def _report_waits(case: str, plan: _Plan, aim: str = "") -> Iterator[Figure]:
+    p95s_ms = [run.p95_ms for run in _run_versions(plan)]
+    yield compare_with_baseline(f"{plan.groups} groups, {case}: p95", "ms", p95s_ms, aim)
+
+
+def _report_rate(plan: _Plan, aim: str = "") -> Iterator[Figure]:
     runs = _run_versions(plan)
-    title = f"{plan.groups} groups, no global limit"
-    yield compare_with_baseline(f"{title}: p50", "ms", [run.p50_ms for run in runs], aim)
-    yield compare_with_baseline(f"{title}: p95", "ms", [run.p95_ms for run in runs])
-
-
-def _measure_slow_mode(plan: _Plan) -> Iterator[Figure]:
-    for slow_groups in (0, 3, 20):
-        runs = _run_versions(replace(plan, slow_groups=slow_groups))
-        title = f"{plan.groups} groups beside {slow_groups} in slow mode: p95"
-        aim = "twice that beside 0, or 250" if slow_groups else ""
-        yield compare_with_baseline(title, "ms", [run.p95_ms for run in runs], aim)
-
-
-def _report_rate(plan: _Plan, aim: str) -> Iterator[Figure]:
-    runs = _run_versions(plan)
-    title = f"{plan.groups} groups, global limit {plan.limit.name}"
+    title = f"{plan.groups} groups, {plan.limit.name} beyond {plan.rate}"
     yield compare_with_baseline(
         f"{title}: messages", "/s", [run.messages_per_s for run in runs], aim
     )
@@ -104,31 +105,27 @@ async def _play(python: str, plan: _Plan) -> _Run:
         winners = [TypingGroup(telegram, database) for _ in range(plan.winning_groups)]
         await _open_rounds([*groups, *slow_groups, *winners])
         telegram.limits.global_limit = plan.limit
+        telegram.limits.global_rate = plan.rate
+        telegram.limits.holds_slow_mode = plan.holds_slow_mode
         telegram.calls.clear()
+        timed_from_s = time.monotonic()
         playing = [asyncio.create_task(group.type_steadily()) for group in groups]
         playing += [asyncio.create_task(_type_in_slow_mode(group)) for group in slow_groups]
         playing += [asyncio.create_task(_win(group, plan.duration_s)) for group in winners]
+        if plan.hiccup_s:
+            playing.append(asyncio.create_task(_refuse_sends(telegram, plan.hiccup_s)))
+            timed_from_s += _HICCUP_AT_S + _RECOVERY_S
         await asyncio.sleep(plan.duration_s)
         await _cancel(playing)
-        return _summarize(telegram, groups, winners, plan.duration_s)
+        return _summarize(telegram, groups, winners, plan.duration_s, timed_from_s)
 
 
-async def _recover() -> float:
-    """Refuse until the wait between probes is longest. Time how long answers stay slow after it."""
-    async with run_up(list_pythons()[0]) as (telegram, database):
-        groups = [TypingGroup(telegram, database) for _ in range(500)]
-        await _open_rounds(groups)
-        telegram.limits.global_limit = GlobalLimit.REFUSE
-        playing = [asyncio.create_task(group.type_steadily()) for group in groups]
-        await asyncio.sleep(260)
-        telegram.limits.global_limit = GlobalLimit.NONE
-        lifted_s = time.monotonic()
-        while time.monotonic() - lifted_s < _MAX_RECOVERY_S:
-            await asyncio.sleep(INTERVAL_S)
-            if median(group.guesses[-1].wait_s for group in groups) < 0.25:
-                break
-        await _cancel(playing)
-        return time.monotonic() - lifted_s
+async def _refuse_sends(telegram: FakeTelegram, duration_s: int) -> None:
+    await asyncio.sleep(_HICCUP_AT_S)
+    faults = [Fault(it, times=10**9, retry_after_s=5) for it in ("sendMessage", "editMessageText")]
+    telegram.faults += faults
+    await asyncio.sleep(duration_s)
+    telegram.faults.clear()
 
 
 async def _open_rounds(groups: Sequence[TypingGroup]) -> None:
@@ -163,15 +160,17 @@ def _summarize(
     groups: Sequence[TypingGroup],
     winners: Sequence[TypingGroup],
     duration_s: int,
+    timed_from_s: float,
 ) -> _Run:
     waits_ms: list[float] = []
     for group in groups:
-        waits_ms += [guess.wait_s * 1_000 for guess in group.guesses]
+        waits_ms += [
+            guess.wait_s * 1_000 for guess in group.guesses if guess.typed_s >= timed_from_s
+        ]
     percentiles = quantiles(waits_ms, n=100)
     sent = _count_calls(telegram, 200)
     refused = _count_calls(telegram, 429)
     return _Run(
-        p50_ms=percentiles[49],
         p95_ms=percentiles[94],
         messages_per_s=sent / duration_s,
         refused_percent=100 * refused / (sent + refused),

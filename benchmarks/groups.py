@@ -1,68 +1,67 @@
-"""How many typing groups get their answers within a second. Used by docs/scaling.md.
+"""How fast typing groups are answered, beside a plain bot. Used by docs/scaling.md.
 
-Each group types a guess every ten seconds, and each call to Telegram takes 100 ms. Groups are added
-until more than 5 % of the guesses wait longer than a second. All bots poll.
+All bots poll, and each call to Telegram takes 100 ms. With ``CODEMOJEX_BASELINE``, that checkout's
+rate is measured too.
 """
 
 from __future__ import annotations
 
 import asyncio
 import gc
+import sys
 import tempfile
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from dataclasses import dataclass
 from functools import partial
-from itertools import chain
+from itertools import chain, cycle
 from pathlib import Path
 from statistics import quantiles
 from typing import Final
 
 import uvloop
 
+from benchmarks.crowd import offer
 from benchmarks.figure import Figure, compare
 from benchmarks.processes import open_installation, run_plain_bot
-from benchmarks.typing_group import INTERVAL_S, TypingGroup
+from benchmarks.typing_group import INTERVAL_S, TypingGroup, list_pythons
 from testbed.fake_telegram import FakeTelegram
 
 _ROUND_TRIP_MS: Final = 100
 _MAX_WAIT_S: Final = 1
 _WARM_UP_S: Final = 3
-_FIRST_GROUPS: Final = 500
+_GROUPS: Final = 600
+_GUESSES: Final = 4
+_QUIET_GROUPS: Final = 100
+_FLOOD_RATE: Final = 300
 _PLAIN: Final = "the plain bot"
-_SETUPS: Final = {
-    "up": ("SQLite", ["up"]),
-    "a bot and a worker": ("PostgreSQL", ["bot", "worker"]),
-    "a bot and two workers": ("PostgreSQL", ["bot", "worker", "worker 2"]),
-}
 
 RunBot = Callable[[FakeTelegram], AbstractAsyncContextManager[None]]
 
 
-@dataclass(frozen=True, slots=True)
-class _Limit:
-    """The most ``groups`` that were answered in time, and the best rate of any number of groups."""
-
-    groups: int
-    answers_per_s: float
-
-
-@dataclass(frozen=True, slots=True)
-class _Step:
-    p95_s: float
-    answers_per_s: float
-
-
 def measure(*, is_quick: bool) -> Iterator[Figure]:
+    yield from _compare_rates(run_count=1 if is_quick else 3)
+    up = partial(_run_up, sys.executable, "SQLite")
+    ours, plain = [uvloop.run(_measure_flood(bot)) * 1_000 for bot in (up, _run_plain_bot)]
+    what = f"quiet p95 beside one room's {_FLOOD_RATE} guesses a second"
+    yield compare(what, "ms", [ours], _PLAIN, [plain])
     growth = 2 if is_quick else 1.25
-    plain = uvloop.run(_find_limit(_run_plain_bot, growth))
-    for title, (database, names) in _SETUPS.items():
-        ours = uvloop.run(_find_limit(partial(_run_processes, database, names), growth))
-        what = f"{title}: groups answered within a second"
-        yield compare(what, "", [ours.groups], _PLAIN, [plain.groups])
-        what = f"{title}: best rate of answers"
-        yield compare(what, "/s", [ours.answers_per_s], _PLAIN, [plain.answers_per_s])
+    ours, plain = [uvloop.run(_find_limit(bot, growth)) for bot in (up, _run_plain_bot)]
+    yield compare("groups answered within a second", "", [ours], _PLAIN, [plain])
+
+
+def _compare_rates(run_count: int) -> Iterator[Figure]:
+    for database, aim in (("SQLite", "1.5x 0.5.0"), ("PostgreSQL", "1.3x 0.5.0")):
+        bots: list[RunBot] = [partial(_run_up, it, database) for it in list_pythons()]
+        bots.append(_run_plain_bot)
+        rates: dict[RunBot, list[float]] = {bot: [] for bot in bots}
+        for bot in bots * run_count:
+            rates[bot].append(uvloop.run(_measure_rate(bot)))
+        ours, *baselines, plain = rates.values()
+        what = f"`up` on {database}: answers"
+        yield compare(what, "/s", ours, _PLAIN, plain)
+        for baseline in baselines:
+            yield compare(what, "/s", ours, "the baseline", baseline, aim=aim)
 
 
 @asynccontextmanager
@@ -73,31 +72,62 @@ async def _run_plain_bot(telegram: FakeTelegram) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def _run_processes(
-    database: str, names: Sequence[str], telegram: FakeTelegram
-) -> AsyncIterator[None]:
+async def _run_up(python: str, database: str, telegram: FakeTelegram) -> AsyncIterator[None]:
     with open_installation(database) as installation:
+        installation.python = python
         await asyncio.to_thread(installation.configure, telegram.url, telegram.token)
-        for name in names:
-            await installation.start(name)
+        await installation.start("up")
         yield
-        for name in names:
-            installation.kill(name)  # a shutdown would first send the answers that wait
+        installation.kill("up")  # a shutdown would first send the answers that wait
 
 
-async def _find_limit(run_bot: RunBot, growth: float) -> _Limit:
-    groups: list[TypingGroup] = []
-    rates = []
-    async with FakeTelegram() as telegram, run_bot(telegram):
+@asynccontextmanager
+async def _open_telegram(run_bot: RunBot) -> AsyncIterator[FakeTelegram]:
+    """It refuses no call, because the plain bot obeys no limit."""
+    async with FakeTelegram(is_unlimited=True) as telegram, run_bot(telegram):
         telegram.round_trip_ms = _ROUND_TRIP_MS
-        count = _FIRST_GROUPS
+        yield telegram
+
+
+async def _measure_rate(run_bot: RunBot) -> float:
+    """Return the answers a second, if each group guesses again as soon as it has its answer."""
+
+    async def play(group: TypingGroup) -> None:
+        for _ in range(_GUESSES):
+            guess = await group.type_guess(group.chat.owner)
+            await guess.answered.wait()
+
+    async with _open_telegram(run_bot) as telegram:
+        groups = await _open_groups(telegram, _GROUPS)
+        started_s = time.monotonic()
+        await asyncio.wait_for(asyncio.gather(*map(play, groups)), 120)
+        return _GROUPS * _GUESSES / (time.monotonic() - started_s)
+
+
+async def _measure_flood(run_bot: RunBot) -> float:
+    """Return the quiet groups' p95 in seconds."""
+    async with _open_telegram(run_bot) as telegram:
+        flooded, *quiet = await _open_groups(telegram, 1 + _QUIET_GROUPS)
+        players = cycle([telegram.user("Flooder") for _ in range(_FLOOD_RATE)])
+
+        async def flood() -> None:
+            await flooded.type_guess(next(players))
+
+        flooding = offer(flood, _FLOOD_RATE, _WARM_UP_S + INTERVAL_S + _MAX_WAIT_S)
+        p95_s, _ = await asyncio.gather(_measure_p95_s(quiet), flooding)
+        return p95_s
+
+
+async def _find_limit(run_bot: RunBot, growth: float) -> float:
+    """Add groups that guess every ten seconds, until their p95 is over a second."""
+    groups: list[TypingGroup] = []
+    async with _open_telegram(run_bot) as telegram:
+        count = _GROUPS
         while True:
             answered_count = len(groups)
             groups += await _open_groups(telegram, count - answered_count)
-            step = await _play(groups)
-            rates.append(step.answers_per_s)
-            if step.p95_s > _MAX_WAIT_S:
-                return _Limit(answered_count, max(rates))
+            if await _measure_p95_s(groups) > _MAX_WAIT_S:
+                return answered_count
             count = round(count * growth)
 
 
@@ -105,10 +135,11 @@ async def _open_groups(telegram: FakeTelegram, count: int) -> list[TypingGroup]:
     groups = [TypingGroup(telegram) for _ in range(count)]
     await asyncio.gather(*(group.open_round() for group in groups))
     gc.freeze()  # the fake keeps every message, and collecting would stall the schedule
+    await asyncio.sleep(_WARM_UP_S)  # the first boards no longer count against a chat's burst
     return groups
 
 
-async def _play(groups: Sequence[TypingGroup]) -> _Step:
+async def _measure_p95_s(groups: Sequence[TypingGroup]) -> float:
     """Measure one guess of each group, while the groups keep typing."""
     playing = [asyncio.create_task(group.type_steadily()) for group in groups]
     await asyncio.sleep(_WARM_UP_S)
@@ -119,5 +150,4 @@ async def _play(groups: Sequence[TypingGroup]) -> _Step:
         task.cancel()
     guesses = list(chain.from_iterable(group.guesses for group in groups))
     waits_s = [guess.wait_s for guess in guesses if start_s <= guess.typed_s < end_s]
-    answers = [guess for guess in guesses if start_s <= (guess.answered_s or 0) < end_s]
-    return _Step(quantiles(waits_s, n=100)[94], len(answers) / INTERVAL_S)
+    return quantiles(waits_s, n=100)[94]
