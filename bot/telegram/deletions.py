@@ -150,8 +150,6 @@ class MessageRemover:
         wait = await self._rate_limiter.reserve_call(location, Priority.REVEAL)
         if wait is not None:
             return False
-        try:
-            await self._bot.edit_message_reply_markup(location.chat_ref, message_id)
-        finally:
-            await self._rate_limiter.end_call(location, Priority.REVEAL)
+        await self._bot.edit_message_reply_markup(location.chat_ref, message_id)
+        await self._rate_limiter.end_call(location, Priority.REVEAL)
         return True

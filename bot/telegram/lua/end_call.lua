@@ -5,7 +5,7 @@
 -- A 429 doesn't say which limit was reached. Slow mode accepts a message for each one that it
 -- refuses, so only a global limit lets 429s outnumber the other responses for long.
 --
--- Reply: { 1 if Telegram refuses all chats or else 0, the rate if the bot slows down now or else 0 }
+-- Reply: { 1 if Telegram refuses most calls or else 0, the rate if the bot slows down now or else 0 }
 local log = KEYS[1]
 local pause = KEYS[2]
 local excess = KEYS[3]
@@ -18,7 +18,7 @@ local chat = ARGV[1]
 local window_ms = ARGV[2]
 local retry_after_ms = tonumber(ARGV[3]) -- 0 unless the response is a 429
 local max_rate = tonumber(ARGV[4]) or math.huge -- the operator's bound
-local OUTAGE_EXCESS = 4
+local OUTAGE_EXCESS = 20 -- a few groups in slow mode can be most of a small bot's calls
 local MAX_EXCESS = 200
 local MIN_RATE = 28
 local SAFE_SHARE = 0.9
@@ -62,16 +62,16 @@ end
 pause_chat(pause, retry_after_ms)
 add_to_window(refused_calls)
 local accepted_count = count_accepted_calls()
-local accepts_none = accepted_count <= 0
+local is_mostly_refused = call('ZCARD', refused_calls) > accepted_count
 -- Calls that were in flight when the slowdown began must not cause a second, longer one.
-if call('EXISTS', slowdown) == 1 then return { accepts_none and 1 or 0, 0 } end
+if call('EXISTS', slowdown) == 1 then return { is_mostly_refused and 1 or 0, 0 } end
 
 local excess_count = call('INCR', excess)
 call('PEXPIRE', excess, SLOWDOWN_MS)
-local refuses_all = accepts_none and excess_count >= OUTAGE_EXCESS
+local is_outage = is_mostly_refused and excess_count >= OUTAGE_EXCESS
 local lowered_rate = 0
 if excess_count >= MAX_EXCESS then
   call('DEL', excess)
   lowered_rate = slow_down(accepted_count)
 end
-return { refuses_all and 1 or 0, lowered_rate }
+return { is_outage and 1 or 0, lowered_rate }

@@ -306,7 +306,7 @@ def find_outdated(
 ) -> list[OutgoingMessage]:
     """Return the counted scores of ended rounds, and the notices that they are about to end.
 
-    A private chat has no other list of its scores, so it loses only those that a reveal overtakes.
+    In a private chat, scores are outdated only if their round's reveal is waiting too.
     """
     open_id = open_round.id if open_round else None
     contents = [message.content for message in messages]

@@ -83,7 +83,7 @@ async def test_answer_is_backlogged_during_a_429_and_quiet_after_it(
 async def test_answers_are_quiet_while_telegram_refuses_all_chats(
     telegram: FakeTelegram, run_bot: RunBot, redis: Redis, ana: User
 ) -> None:
-    groups = [telegram.supergroup("Room", ana) for _ in range(8)]
+    groups = [telegram.supergroup("Room", ana) for _ in range(24)]
     async with run_bot() as bot:
         guesses = [await start_round(bot, group, ana) for group in groups]
         await wait_until_idle(telegram, redis)
@@ -94,7 +94,7 @@ async def test_answers_are_quiet_while_telegram_refuses_all_chats(
                 await group.send(ana, wrong)
         for group in groups:
             await group.wait_for("%👑")
-    assert await count_answers(redis) == {"backlogged": 3, "quiet": 5}
+    assert await count_answers(redis) == {"backlogged": 19, "quiet": 5}, "19 may be in slow mode"
 
 
 async def test_guess_in_a_chat_that_another_process_holds_is_backlogged(

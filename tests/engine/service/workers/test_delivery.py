@@ -1,4 +1,4 @@
-"""Concurrent deliveries share their SQL statements, but not their troubles."""
+"""Concurrent deliveries share their SQL statements, but not their locks and errors."""
 
 import asyncio
 from collections.abc import Sequence
@@ -14,8 +14,9 @@ from engine.service.play.views import read_board
 from engine.service.workers.delivery import DeliveryResult, Sent, deliver
 from engine.service.workers.timing import AnswerTimer
 from engine.store.statements import Connection
-from testbed.room import Room, SilentMessenger, score_all, unsent
+from testbed.room import ANA, Room, SilentMessenger, score_all, unsent
 from testbed.waiting import TIMEOUT_S
+from tests.engine.service.daily.playing import private_chat
 from tests.support.databases import on_both, on_postgres
 
 
@@ -28,7 +29,7 @@ class BoardMessenger(SilentMessenger):
 
 
 async def open_rooms(services: Services) -> list[Room]:
-    """Open four rounds, with no to three guesses."""
+    """Open four rounds, with 0, 1, 2 and 3 guesses."""
     rooms = [Room(services, -1 - number) for number in range(4)]
     for count, room in enumerate(rooms):
         await room.post("/newgame")
@@ -42,12 +43,20 @@ async def open_rooms(services: Services) -> list[Room]:
 async def test_boards_share_one_statement_and_each_shows_its_own_round(
     services: Services, statements: list[str]
 ) -> None:
-    rounds = [await room.round() for room in await open_rooms(services)]
+    rooms = await open_rooms(services)
+    private = private_chat(services, ANA)
+    await private.post("/today")
+    for number in range(3, 8):
+        await rooms[-1].post(await rooms[-1].wrong(number))
+        await private.post(await private.wrong(number))
+    await score_all(services)
+    rounds = [await room.round() for room in (*rooms, private)]
     alone = [await read_board(services, round_) for round_ in rounds]
     statements.clear()
     together = await asyncio.gather(*(read_board(services, round_) for round_ in rounds))
     assert len(statements) == 1
-    assert [len(board.latest) for board in together] == [0, 1, 2, 3]
+    assert [board.guesses for board in together] == [0, 1, 2, 8, 5]
+    assert len(together[-1].latest) == 5
     assert [(it.latest, it.best) for it in together] == [(it.latest, it.best) for it in alone]
 
 
