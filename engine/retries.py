@@ -66,7 +66,9 @@ def log_outage(event: str, **fields: str) -> None:
 
 def summarize_error(error: BaseException | None) -> str:
     """Return an error's type and first line. Later lines may quote a statement or a row."""
-    first_line = str(error).partition("\n")[0]
+    first_line = ""
+    with suppress(Exception):  # a handler's error may have a broken __str__
+        first_line = str(error).partition("\n")[0]
     return f"{type(error).__name__}: {first_line}"
 
 

@@ -18,6 +18,10 @@ from engine.retries import log_outage, summarize_error
 
 SHUTDOWN_TIMEOUT_S: Final = 0.9
 """How long each step of a shutdown waits for Redis."""
+_LOST_LEASES_ADVICE: Final = (
+    "leases were renewed too late, so jobs may run twice; if a handler blocks the event loop, "
+    "move that code to asyncio.to_thread, or raise lease_ms"
+)
 
 _log = structlog.get_logger(__name__)
 
@@ -79,6 +83,8 @@ class Leases:
         self._completions = _UnsentJobs()
         self._releases = _UnsentJobs()
         self._blocked_task: asyncio.Task[None] | None = None
+        self._has_had_jobs = False
+        """Whether any job was leased since the last renewal."""
 
     # Claiming
 
@@ -95,6 +101,7 @@ class Leases:
                 )
         finally:
             self._blocked_task = None
+        self._has_had_jobs |= bool(jobs)
         return Batch(jobs, claimed_at)
 
     @property
@@ -129,15 +136,30 @@ class Leases:
 
     async def renew_forever(self) -> None:
         """Renew the leases of the held batches, and of jobs whose completion is not sent yet."""
+        renewed_at = time.monotonic()
         while True:
-            await asyncio.sleep(self._lease_ms / 3000)
-            jobs = [*self._completions.jobs]
-            for batch in self._held:
-                jobs += batch.jobs
+            valid_until = renewed_at + self._lease_ms / 1000
             try:
-                await self._lanes.extend(jobs, self._lease_ms)
-            except REDIS_ERRORS as error:
-                log_outage("leases_not_extended", error=summarize_error(error))
+                await asyncio.sleep(self._lease_ms / 3000)
+                renewed_at = time.monotonic()
+                await self._renew()
+            finally:
+                # A reply can't tell: it also lacks the jobs that were settled meanwhile.
+                if self._has_had_jobs and time.monotonic() > valid_until:
+                    log_outage("leases_lost", advice=_LOST_LEASES_ADVICE)
+            self._has_had_jobs = bool(self._list_jobs())
+
+    async def _renew(self) -> None:
+        try:
+            await self._lanes.extend(self._list_jobs(), self._lease_ms)
+        except REDIS_ERRORS as error:
+            log_outage("leases_not_extended", error=summarize_error(error))
+
+    def _list_jobs(self) -> list[Job]:
+        jobs = [*self._completions.jobs]
+        for batch in self._held:
+            jobs += batch.jobs
+        return jobs
 
     async def renew_if_old(self, batch: Batch) -> None:
         """Renew leases after a process stall or a slow attempt, and drop jobs that lost theirs."""

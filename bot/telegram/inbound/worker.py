@@ -29,9 +29,15 @@ from engine.service.core.context import Services
 from engine.service.core.metrics import Rejection
 
 _OPTIONS: Final = WorkerOptions(
-    batch=100, concurrency=300, lease_ms=4_000, grace_ms=1_000, is_exclusive=True, linger_ms=60
+    batch=100,
+    concurrency=300,
+    lease_ms=4_000,
+    grace_ms=1_000,
+    is_exclusive=True,
+    linger_ms=60,
+    timeout_ms=None,
 )
-"""A killed bot's updates wait for ``lease_ms``."""
+"""A killed bot's updates wait for ``lease_ms``. Handlers wait out an outage, without a timeout."""
 _MAX_CONTROLS: Final = 100
 """How many controls of a chat are put in order. Beyond that, different admins take turns."""
 

@@ -11,7 +11,7 @@ from bot.telegram.inbound.allow_list import reduce_update
         ("see you at 8 🍎🍐🍊", None, "_"),
         ("see you at 8 🍎🍐🍊🍋", "x🍎🍐🍊🍋", "x🍎🍐🍊🍋"),
         ("/tebak 🍎🍐🍊🍋", "x🍎🍐🍊🍋", "x🍎🍐🍊🍋"),
-        ("/Guess@our_bot 🍎🍎🍊", "🍎🍎🍊", "🍎🍎🍊"),
+        ("/Guess@our_bot 🍎🍐🍊", "🍎🍐🍊", "🍎🍐🍊"),
         ("/guess 42", None, "_"),
         ("😂😭😂😭", None, "😂😭😂😭"),
         ("🔥🔥🔥", None, "🔥🔥🔥"),

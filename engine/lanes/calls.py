@@ -1,0 +1,119 @@
+"""Calls a worker's handler, and contains whatever it raises, returns or does to its task."""
+
+import asyncio
+import inspect
+import math
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Final
+
+from engine.lanes.jobs import Job
+from engine.retries import log_outage
+
+CLEANUP_S: Final = 5
+"""How long a cancelled handler may run without a warning. A timeout then cancels it again."""
+
+
+@dataclass(eq=False, slots=True)
+class _Call:
+    task: asyncio.Task[object]
+    deadline: float
+    is_timed_out: bool = False
+
+
+class HandlerCalls:
+    """The handler runs in its caller's task. A task and a timer for each call would be slow.
+
+    Attributes:
+        is_closed: whether the worker is ending. Running calls then count as unfinished.
+        mistake: the error for a handler that can't work with any job.
+    """
+
+    def __init__(self, handle: Callable[[Any], object], timeout_ms: int | None) -> None:
+        self._handle = handle
+        self._timeout_ms = timeout_ms
+        self._timeout_s = math.inf if timeout_ms is None else timeout_ms / 1000
+        self._running: set[_Call] = set()
+        self.is_closed = False
+        self.mistake: TypeError | None = None
+
+    async def call(self, work: Job | list[Job]) -> BaseException | None:
+        """Return the handler's error, or None.
+
+        Raises:
+            CancelledError: the worker is ending.
+            TypeError: the handler is not async.
+        """
+        task = asyncio.current_task()
+        assert task is not None  # noqa: S101
+        call = _Call(task, time.monotonic() + self._timeout_s)
+        self._running.add(call)
+        error = await self._run_handler(work)
+        self._running.remove(call)
+        if task.cancelling():
+            await absorb_cancellation()
+        if self.mistake and error is self.mistake:
+            raise self.mistake
+        if error is not None and is_fatal(error):
+            return error
+        if self.is_closed:  # the handler may have swallowed its cancellation
+            raise asyncio.CancelledError
+        if call.is_timed_out:
+            timeout = TimeoutError(f"the handler ran longer than timeout_ms={self._timeout_ms}")
+            timeout.__cause__ = error  # its traceback shows where the handler hung
+            return timeout
+        return error
+
+    async def _run_handler(self, work: Job | list[Job]) -> BaseException | None:
+        if self.mistake:
+            return self.mistake
+        try:
+            # Only the result tells: a lambda or a decorator may wrap an async function.
+            result = self._handle(work)
+            if not inspect.isawaitable(result):
+                self.mistake = TypeError(
+                    f"the handler returned {type(result).__name__}, which can't be awaited; define "
+                    "it with `async def` and no `yield`, and run blocking code in asyncio.to_thread"
+                )
+                return self.mistake
+            result = await result
+            while inspect.iscoroutine(result):  # `return send()` lacks an await
+                result = await result
+        except BaseException as error:  # noqa: BLE001 - the worker acts on it
+            return error
+        return None
+
+    async def cancel_overdue_forever(self) -> None:
+        while True:
+            now = time.monotonic()
+            overdue = [call for call in self._running if call.deadline <= now]
+            for call in overdue:
+                if call.is_timed_out:
+                    warn_of_ignored_cancellation()
+                call.is_timed_out = True
+                call.deadline = now + CLEANUP_S
+                call.task.cancel()
+            waits_s = [call.deadline - now for call in self._running]
+            await asyncio.sleep(min([CLEANUP_S, self._timeout_s, *waits_s]))
+
+
+async def absorb_cancellation() -> None:
+    """Undo the current task's cancellations, including one that its next await would raise."""
+    with suppress(asyncio.CancelledError):
+        await asyncio.sleep(0)
+    task = asyncio.current_task()
+    while task and task.cancelling():
+        task.uncancel()
+
+
+def is_fatal(error: BaseException) -> bool:
+    """Whether an error is meant to end the program, like `SystemExit`."""
+    if isinstance(error, BaseExceptionGroup):
+        return any(map(is_fatal, error.exceptions))
+    return not isinstance(error, Exception | asyncio.CancelledError)
+
+
+def warn_of_ignored_cancellation() -> None:
+    log_outage("cancelled_handler_still_runs", advice="clean up briefly, and raise CancelledError")
