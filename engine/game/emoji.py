@@ -4,11 +4,10 @@ https://www.unicode.org/reports/tr51/
 """
 
 import re
+from collections.abc import Callable
 from typing import Final
 
 import regex
-
-SKIN_TONES: Final = frozenset(map(chr, range(0x1F3FB, 0x1F400)))
 
 _INVISIBLE: Final = re.compile(
     r"[\s\u00ad\u034f\u180e\u200b-\u200d\u2060-\u2064\ufeff"  # white space, zero-width characters
@@ -16,8 +15,10 @@ _INVISIBLE: Final = re.compile(
     r"\ufe0e\ufe0f]+"  # text or emoji style
 )
 _EMOJI: Final = regex.compile(
-    r"\p{Regional_Indicator}{2}|[0-9#*]\u20e3|\p{Extended_Pictographic}\p{Emoji_Modifier}?|\p{Emoji_Modifier}"
+    r"\p{Regional_Indicator}{2}|[0-9#*]\ufe0f?\u20e3"
+    r"|\p{Extended_Pictographic}\p{Emoji_Modifier}?|\p{Emoji_Modifier}"
 )
+_JOINED_EMOJI: Final = regex.compile(rf"(?:{_EMOJI.pattern})(?:\ufe0f?\u200d(?:{_EMOJI.pattern}))*")
 
 
 def strip_invisible(text: str) -> str:
@@ -28,6 +29,11 @@ def strip_invisible(text: str) -> str:
 def find_emoji(bare_text: str) -> list[str]:
     """List the emoji in the output of ``strip_invisible``."""
     return _EMOJI.findall(bare_text)
+
+
+def replace_emoji(text: str, replace: Callable[[str], str]) -> str:
+    """Replace each emoji as people see it: one that is joined from several counts once."""
+    return _JOINED_EMOJI.sub(lambda match: replace(match[0]), text)
 
 
 def split_at_emoji(bare_text: str) -> list[str]:

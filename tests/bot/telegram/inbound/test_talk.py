@@ -14,7 +14,7 @@ from tests.support.databases import on_sqlite
 async def test_right_code_beside_words_wins_and_its_copy_is_too_late(
     services: Services, inbox: Inbox, playing: Room, group: Chat, ben: User
 ) -> None:
-    text = f"maybe {await playing.secret()}?"
+    text = f"maybe {await playing.secret()}? 🤔"
     await inbox.take(build_updates(group, ben, text))
     await score_all(services)
     assert await playing.is_over()
@@ -33,7 +33,7 @@ async def test_talk_that_nearly_fits_the_round_reaches_no_queue(
     rows = [(*round_.secret, stranger), (*round_.secret[:3], stranger), round_.keyboard[:5]]
     await playing.post(command)
     for row in rows:
-        text = "for lunch: " + "".join(round_.theme.emoji_of(row))
+        text = "for lunch: " + "".join(round_.theme.emoji_of(row)) + "😋"
         await inbox.take(build_updates(group, group.owner, text))
         await inbox.take(build_updates(group, ANONYMOUS_ADMIN, text))
     assert await services.updates.count_jobs() == 0
