@@ -18,7 +18,6 @@ from testbed.installation import Installation
 
 PROCESSES: Final = {"SQLite": ("up",), "PostgreSQL": ("bot", "worker")}
 """The processes that usually run with each database."""
-DATABASES: Final = tuple(PROCESSES)
 
 
 @contextmanager
