@@ -36,7 +36,6 @@ from engine.lanes import PartitionWorkers
 from engine.service.core.context import Services
 from engine.service.core.heartbeat import ProcessEvent
 from engine.service.core.purge import Purger
-from engine.service.core.upgrade import import_commented_posts
 from engine.service.workers.pool import WorkerPool
 
 _log = structlog.get_logger(__name__)
@@ -130,7 +129,6 @@ async def serve_telegram(
         if not await initialize_bot(telegram, stop):
             return
         installation_id = await installation.claim_servers(settings, services, telegram.id)
-        await import_commented_posts(services)
         route = Route(WebhookUrls(settings, installation_id), telegram, services.redis)
         if is_bot:
             await route.refuse_other_receiver(_build_polling_lock(settings, services), stop)

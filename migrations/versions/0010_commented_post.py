@@ -1,6 +1,6 @@
 """Store under which channel post a room plays.
 
-Version 0.4 kept that in Redis. 0 tells ``engine/service/core/upgrade.py`` to look there.
+Version 0.4 kept that in Redis. 0 tells version 0.5 to look there.
 """
 
 import sqlalchemy as sa

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 from redis.asyncio import Redis
-from sqlalchemy import text
 
 from bot.telegram import rate_limiter
 from engine import redis_keys
@@ -13,10 +12,10 @@ from engine.service.core.heartbeat import read_processes
 from engine.service.core.metrics import RoomLoad
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
 from testbed.room import Room, score_all
-from testbed.rounds import open_database, read_round, start_round, tap
+from testbed.rounds import read_round, start_round, tap
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot, wait_until_idle
-from tests.bot.telegram.guessing import hold_messages, wait_for_scored
+from tests.bot.telegram.guessing import hold_messages
 
 pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 
@@ -156,19 +155,5 @@ async def test_unconfirmed_answer_is_not_timed(
         _, wrong = await start_round(bot, group, ana)
         telegram.faults.append(Fault(chat=group, times=9, drops=True))
         await group.send(ana, wrong)
-        await group.wait_for("%👑")
-    assert await count_answers(redis) == {}
-
-
-async def test_answer_that_version_0_4_wrote_is_delivered_and_not_timed(
-    run_bot: RunBot, redis: Redis, group: Chat, ana: User
-) -> None:
-    async with run_bot() as bot:
-        _, wrong = await start_round(bot, group, ana)
-        async with hold_messages(group.telegram, redis), open_database(bot) as database:
-            await group.send(ana, wrong)
-            await wait_for_scored(bot, 1)
-            async with database.transaction() as sql:
-                await sql.execute(text("UPDATE outbox SET received_ms = NULL"))
         await group.wait_for("%👑")
     assert await count_answers(redis) == {}

@@ -46,3 +46,4 @@ async def test_data_that_players_would_miss_survives(redis_url: str, database_ur
             room = await rooms.get(sql, RoomId("ROM00000000003"))
             (leader,) = await list_winners(sql, room, ALL_TIME, asking=None)
             assert leader.stars == 12
+            assert room.commented_post is None

@@ -12,8 +12,8 @@ from bot.runtime.startup import open_services
 from bot.settings import load_settings
 from engine.game.messages import Leaderboard, Profile, RoundOver, Winner
 from engine.service.core.context import Services
-from engine.service.core.upgrade import import_commented_posts
 from engine.store.database import Database
+from engine.store.tables import outbox
 from migrations.run import _config, open_transaction
 from testbed.fake_telegram import FakeTelegram
 from testbed.room import Room, score_all, unsent
@@ -41,11 +41,14 @@ async def upgraded(redis: Any, redis_url: str, database_url: str) -> AsyncIterat
         await redis.execute_command(*words)
     settings = load_settings()
     async with open_services(settings, redis_url, database_url, is_migrating=True) as services:
-        await import_commented_posts(services)
         yield services
 
 
-async def test_each_kind_of_unsent_message_is_read(upgraded: Services) -> None:
+@pytest.mark.parametrize("no_post", ["null", "0"])
+async def test_each_kind_of_unsent_message_is_read(upgraded: Services, no_post: str) -> None:
+    body = sa.func.replace(outbox.c.body, '"commented_post":null', f'"commented_post":{no_post}')
+    async with upgraded.database.transaction() as sql:
+        await sql.execute(sa.update(outbox).values(body=body))
     written = {row["id"]: json.loads(row["body"])["kind"] for row in _SAMPLES["rows"]["outbox"]}
     assert {message.id: message.content.kind for message in await unsent(upgraded)} == written
     assert await upgraded.messages.count_jobs() == len(written)
