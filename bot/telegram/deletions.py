@@ -19,6 +19,7 @@ from bot.telegram.retries import retry_after_ms
 from engine import redis_keys
 from engine.game.model import ChatLocation
 from engine.lanes import write_even_if_full
+from engine.lanes.server import read_script
 from engine.service.core.context import Services
 from engine.service.core.tasks import BackgroundTasks, cancel_on_stop, repeat
 
@@ -29,17 +30,6 @@ _RETRY_MS: Final = 60_000
 _CHECK_S: Final = 1
 _BATCH_SIZE: Final = 50
 _MAX_CONCURRENT_CHATS: Final = 50
-_CLAIM_DUE: Final = """#!lua flags=allow-oom
--- Returns the deletions that are due, and postpones them in case the caller fails.
-local deletions_key = KEYS[1]
-local now_ms = ARGV[1]
-local retry_at_ms = ARGV[2]
-local limit = ARGV[3]
-
-local due = redis.call('ZRANGE', deletions_key, '-inf', now_ms, 'BYSCORE', 'LIMIT', 0, limit)
-for _, deletion in ipairs(due) do redis.call('ZADD', deletions_key, retry_at_ms, deletion) end
-return due
-"""
 
 _log = structlog.get_logger(__name__)
 
@@ -78,7 +68,9 @@ class MessageRemover:
         self._services = services
         self._bot = client.bot
         self._rate_limiter = client.rate_limiter
-        self._claim_due = services.redis.register_script(_CLAIM_DUE)
+        self._claim_due = services.redis.register_script(
+            read_script("bot.telegram", "claim_deletions")
+        )
         self._slots = asyncio.Semaphore(_MAX_CONCURRENT_CHATS)
         self._tasks = BackgroundTasks()
 
