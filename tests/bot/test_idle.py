@@ -31,7 +31,6 @@ class FastMinute:
         return min(self._clocks_s.values()) > 60
 
 
-@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 async def test_idle_minute_takes_few_statements_and_few_writes_to_redis(
     run_bot: RunBot,
     telegram: FakeTelegram,

@@ -17,8 +17,6 @@ from testbed.fifo import replace_queues
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot
 
-pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
-
 
 @pytest.fixture
 async def services(redis_url: str, migrated_database_url: str) -> AsyncIterator[Services]:

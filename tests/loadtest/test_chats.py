@@ -1,7 +1,5 @@
 import asyncio
 
-import pytest
-
 from loadtest.chats import Deliveries, Room
 from loadtest.observer import open_observer
 from loadtest.options import parse_options
@@ -27,7 +25,6 @@ async def test_update_is_delivered_by_the_first_poll_that_returns_it() -> None:
     assert delivery.result() == delivered_s
 
 
-@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 async def test_round_opens_even_if_the_simulator_stalls(
     telegram: FakeTelegram, run_bot: RunBot
 ) -> None:
@@ -38,7 +35,6 @@ async def test_round_opens_even_if_the_simulator_stalls(
         assert await room.guess()
 
 
-@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 async def test_observer_sees_the_topics_whose_rounds_open_late(
     telegram: FakeTelegram, run_bot: RunBot, redis_url: str, migrated_database_url: str
 ) -> None:

@@ -2,6 +2,5 @@
 
 import pytest
 
-on_sqlite = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 on_postgres = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
 on_both = pytest.mark.parametrize("migrated_database_url", ["sqlite", "postgres"], indirect=True)

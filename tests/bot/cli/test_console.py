@@ -25,7 +25,6 @@ def is_listening(port: int) -> bool:
         return client.connect_ex(("127.0.0.1", port)) == 0
 
 
-@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 async def test_polling_bot_serves_the_console_and_open_streams_do_not_delay_shutdown(
     program_server: Popen[str], run_bot: RunBot, tmp_path: Path
 ) -> None:
@@ -63,7 +62,6 @@ async def test_missing_public_url_error_names_the_setting(
     assert "set CODEMOJEX_LISTEN" in done.error
 
 
-@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 async def test_revoke_ends_links_sessions_and_streams_but_not_later_links(
     program_server: Popen[str],
     services: Services,

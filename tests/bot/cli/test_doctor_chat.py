@@ -34,7 +34,6 @@ def check(telegram: FakeTelegram) -> Check:
     return run
 
 
-@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 async def test_board_is_sent_edited_and_deleted_beside_a_game_that_stays_unchanged(
     telegram: FakeTelegram,
     run_bot: RunBot,

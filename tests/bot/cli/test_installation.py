@@ -22,13 +22,12 @@ from testbed.fake_telegram import FakeTelegram
 from testbed.waiting import wait_until
 from tests.bot.cli.program import run
 from tests.bot.running import RunBot
+from tests.support.databases import on_both
 from tests.support.services import has_stopped
 
 REAL: Final = "4242:real"
 OTHER: Final = "777:other"
 FOREIGN: Final = b'{"id": "other", "bot_ref": 777}'
-
-on_sqlite = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 
 
 def build_settings(token: str) -> Settings:
@@ -44,7 +43,6 @@ async def start(token: str, redis_url: str, database_url: str) -> None:
         await claim_servers(settings, services, settings.bot_ref)
 
 
-@on_sqlite
 @pytest.mark.parametrize(
     ("token", "error"),
     [(OTHER, "REDIS_URL leads to the Redis of bot 4242"), (REAL, "correct DATABASE_URL")],
@@ -58,7 +56,6 @@ async def test_redis_is_refused_with_another_database(
     assert refused.value.exit_code == 2
 
 
-@on_sqlite
 async def test_redis_that_another_bot_takes_during_the_start_claims_no_database(
     services: Services, redis: Redis
 ) -> None:
@@ -68,6 +65,7 @@ async def test_redis_that_another_bot_takes_during_the_start_claims_no_database(
     assert await read_installation(services.database) is None
 
 
+@on_both
 async def test_database_is_refused_for_another_bot_but_not_for_a_new_token_or_an_empty_redis(
     redis: Redis, redis_url: str, migrated_database_url: str
 ) -> None:
@@ -81,7 +79,6 @@ async def test_database_is_refused_for_another_bot_but_not_for_a_new_token_or_an
     await start(REAL, redis_url, migrated_database_url)
 
 
-@on_sqlite
 async def test_commands_refuse_servers_that_do_not_belong_together(
     program_server: Popen[str], redis_url: str, tmp_path: Path, migrated_database_url: str
 ) -> None:
@@ -101,7 +98,6 @@ async def test_commands_refuse_servers_that_do_not_belong_together(
         assert error in line
 
 
-@on_sqlite
 async def test_token_that_telegram_rejects_claims_nothing(
     run_bot: RunBot, services: Services, telegram: FakeTelegram
 ) -> None:
@@ -111,7 +107,6 @@ async def test_token_that_telegram_rejects_claims_nothing(
     assert await read_installation(services.database) is None
 
 
-@on_sqlite
 async def test_claim_never_overwrites_a_foreign_redis(services: Services, redis: Redis) -> None:
     settings = build_settings(REAL)
     await claim_servers(settings, services, 4242)
@@ -121,7 +116,6 @@ async def test_claim_never_overwrites_a_foreign_redis(services: Services, redis:
     assert await redis.get(redis_keys.INSTALLATION) == FOREIGN
 
 
-@on_sqlite
 async def test_running_bot_claims_an_emptied_redis_and_stops_on_a_foreign_one(
     run_bot: RunBot, redis: Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:

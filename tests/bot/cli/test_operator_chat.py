@@ -36,7 +36,6 @@ async def test_startup_fails_if_the_operator_never_started_the_bot(
     assert "send /start to @codemojex_bot" in line
 
 
-@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 async def test_embedded_valkey_exit_raises_an_alert_that_resolves_after_restart(
     program_server: Popen[str],
     telegram: FakeTelegram,
@@ -58,7 +57,6 @@ async def test_embedded_valkey_exit_raises_an_alert_that_resolves_after_restart(
         await chat.wait_for("Over: A process stopped")
 
 
-@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 async def test_game_runs_although_the_operator_blocked_the_bot(
     telegram: FakeTelegram, run_bot: RunBot
 ) -> None:

@@ -7,9 +7,11 @@ from bot.telegram import admins
 from bot.telegram.admins import ChatAdmins
 from engine.service.core.context import Services
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
+from tests.support.databases import on_both
 
 
 @pytest.mark.parametrize(("status", "wait_s"), [(429, 30), (500, 0)])
+@on_both
 async def test_concurrent_asks_share_a_call_and_the_list_outlasts_a_failure(
     services: Services,
     telegram: FakeTelegram,
@@ -32,6 +34,7 @@ async def test_concurrent_asks_share_a_call_and_the_list_outlasts_a_failure(
     assert telegram.calls[method, 200] == telegram.calls[method, status] == 1
 
 
+@on_both
 async def test_change_of_rank_reaches_every_process_until_a_newer_list_replaces_it(
     services: Services,
     telegram: FakeTelegram,

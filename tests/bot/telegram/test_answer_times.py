@@ -17,8 +17,6 @@ from testbed.waiting import wait_until
 from tests.bot.running import RunBot, wait_until_idle
 from tests.bot.telegram.guessing import hold_messages
 
-pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
-
 
 async def count_answers(redis: Redis) -> dict[str, int]:
     """Count the timed answers by load. A bot reports its last ones when it stops."""

@@ -19,10 +19,7 @@ from testbed.waiting import wait_until
 from tests.bot.running import RunBot, wait_until_idle
 from tests.bot.telegram.guessing import hold_messages, wait_for_scored
 
-pytestmark = [
-    pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True),
-    pytest.mark.usefixtures("large_burst"),
-]
+pytestmark = pytest.mark.usefixtures("large_burst")
 
 
 async def open_round(bot: Settings, chat: Chat, reply_to: Message | None = None) -> list[str]:

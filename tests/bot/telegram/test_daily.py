@@ -17,8 +17,6 @@ from testbed.waiting import wait_until
 from tests.bot.running import wait_until_idle
 from tests.bot.telegram.links import open_from
 
-pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
-
 
 @pytest.mark.usefixtures("quick_deletions")
 async def test_member_solves_the_code_alone_and_the_group_sees_no_spoiler(

@@ -1,7 +1,6 @@
 """A bot whose connections to PostgreSQL go silent, while new connections work."""
 
 import asyncpg
-import pytest
 from pydantic import SecretStr
 from sqlalchemy import make_url
 
@@ -11,9 +10,10 @@ from testbed.rounds import start_round
 from testbed.servers.postgres import PostgresServer
 from testbed.servers.proxy import Proxy
 from tests.bot.running import RunBot
+from tests.support.databases import on_postgres
 
 
-@pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
+@on_postgres
 async def test_guess_is_answered_although_a_silent_connection_locks_its_round(
     run_bot: RunBot, postgres: PostgresServer, migrated_database_url: str, group: Chat, ana: User
 ) -> None:

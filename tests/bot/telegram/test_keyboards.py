@@ -36,7 +36,6 @@ def test_keys_have_a_sign_for_what_is_known_and_no_colour_of_a_mark() -> None:
     ]
 
 
-@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 async def test_welcome_daily_and_reveal_offer_to_add_the_bot_to_a_group(
     telegram: FakeTelegram, bot: Settings, group: Chat, ana: User
 ) -> None:

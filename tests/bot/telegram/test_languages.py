@@ -12,8 +12,6 @@ from testbed.rounds import live_boards, read_round, start_round, tap
 from tests.bot.running import RunBot
 from tests.bot.telegram.guessing import choose, open_menu
 
-pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
-
 
 async def read_toast(chat: Chat, user: User, label: str) -> str:
     """Press a button on the newest message that has buttons. Return the toast."""

@@ -18,8 +18,9 @@ from testbed.rounds import live_boards, open_database, read_round, start_round, 
 from testbed.waiting import TIMEOUT_S, wait_until
 from tests.bot.running import RunBot
 from tests.bot.telegram.guessing import choose, open_menu
+from tests.support.databases import on_postgres
 
-pytestmark = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
+pytestmark = on_postgres
 
 
 async def test_deleted_player_leaves_no_trace_in_sql_or_redis(

@@ -23,10 +23,7 @@ from testbed.waiting import wait_until
 from tests.bot.running import wait_until_idle
 from tests.bot.telegram.guessing import hold_messages, skip_resend_delay, wait_for_scored
 
-pytestmark = [
-    pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True),
-    pytest.mark.usefixtures("large_burst", "quick_deletions"),
-]
+pytestmark = pytest.mark.usefixtures("large_burst", "quick_deletions")
 
 _STRETCH = 100
 """Delays last this many times longer, so that only the test ends them."""

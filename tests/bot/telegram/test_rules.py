@@ -28,8 +28,6 @@ from tests.bot.running import RunBot, choose_public_address, wait_until_idle
 from tests.bot.telegram.guessing import open_menu
 from tests.bot.telegram.links import launch_data
 
-pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
-
 Action = Literal["guess", "/newgame", "/today", "/resume", "/privacy", "/deleteme"]
 
 

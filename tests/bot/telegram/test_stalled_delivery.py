@@ -17,6 +17,7 @@ from engine.service.workers.timing import AnswerTimer
 from testbed.fake_telegram import Chat, FakeTelegram
 from testbed.room import Room
 from testbed.rounds import live_boards
+from tests.support.databases import on_both
 from tests.testbed.fake_telegram.client import connect
 
 Resume = Callable[[], Awaitable[None]]
@@ -69,6 +70,7 @@ async def assert_board_count(room: Room, chat: Chat, count: int) -> None:
 
 
 @pytest.mark.parametrize("order", [(0, 1), (1, 0)])
+@on_both
 async def test_one_of_two_boards_remains(
     services: Services, client: TelegramClient, group: Chat, order: tuple[int, int]
 ) -> None:
@@ -79,6 +81,7 @@ async def test_one_of_two_boards_remains(
     await assert_board_count(room, group, 1)
 
 
+@on_both
 async def test_stalled_board_does_not_outlive_its_round(
     services: Services, client: TelegramClient, group: Chat
 ) -> None:
@@ -91,6 +94,7 @@ async def test_stalled_board_does_not_outlive_its_round(
     await assert_board_count(room, group, 0)
 
 
+@on_both
 async def test_stalled_reveal_leaves_the_next_round_its_board(
     services: Services, client: TelegramClient, group: Chat
 ) -> None:

@@ -16,8 +16,6 @@ from testbed.waiting import wait_until
 from tests.bot.running import RunBot, make_settings
 from tests.support.services import PassTime, has_stopped
 
-pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
-
 
 async def test_shutdown_leaves_the_remaining_notices_to_the_next_worker(
     telegram: FakeTelegram, services: Services, group: Chat, pass_time: PassTime

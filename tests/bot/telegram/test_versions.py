@@ -11,8 +11,6 @@ from testbed.rounds import start_round
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot
 
-pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
-
 
 async def test_guesses_can_be_typed_in_groups_without_a_visit_to_botfather(
     telegram: FakeTelegram, run_bot: RunBot, group: Chat, ana: User

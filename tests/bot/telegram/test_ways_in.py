@@ -10,8 +10,6 @@ from testbed.waiting import wait_until
 from tests.bot.running import RunBot, wait_until_idle
 from tests.bot.telegram.guessing import hold_messages
 
-pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
-
 ADD_TO_GROUP = "/start@codemojex_bot play"
 
 

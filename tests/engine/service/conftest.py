@@ -5,17 +5,6 @@ import pytest
 from engine.store.postgres import SERVER_SETTINGS
 
 
-@pytest.fixture(params=["sqlite"])
-def migrated_database_url(migrated_database_url: str) -> str:
-    """Use SQLite, which is much cheaper, unless the test has a mark.
-
-    Tests of locks and of concurrent transactions are ``on_postgres``. The tests that are
-    ``on_both`` together run the services' statements on both databases, so a test of a new
-    statement needs that mark.
-    """
-    return migrated_database_url
-
-
 @pytest.fixture(autouse=True)
 def no_heartbeat(monkeypatch: pytest.MonkeyPatch) -> None:
     """A beat sets the process's clock, and may set it back by half a round trip."""

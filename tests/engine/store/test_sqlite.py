@@ -12,7 +12,6 @@ async def _write(database: Database) -> None:
         pass
 
 
-@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 async def test_writer_waiting_for_another_process_does_not_block_the_event_loop(
     migrated_database_url: str,
 ) -> None:
@@ -28,7 +27,6 @@ async def test_writer_waiting_for_another_process_does_not_block_the_event_loop(
     await theirs.close()
 
 
-@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 async def test_a_cancelled_writer_leaves_no_lock(migrated_database_url: str) -> None:
     database = Database(migrated_database_url)
     writer = asyncio.create_task(_write(database))

@@ -7,6 +7,7 @@ from typing import Final
 
 import pytest
 
+from tests.support.databases import on_both
 from tests.system.faults.actions import ACTIONS
 from tests.system.faults.calls import Fault
 from tests.system.faults.matrix import open_matrix
@@ -19,6 +20,7 @@ def jitter() -> None:
     """Switch ``--jitter`` off: the clock stands still here, so a delay would never end."""
 
 
+@on_both
 def test_one_failed_call_does_not_change_the_outcome(
     redis_url: str, migrated_database_url: str, request: pytest.FixtureRequest
 ) -> None:

@@ -21,9 +21,9 @@ from testbed.rounds import start_round
 from testbed.servers.hosting import Certificate, run_pgbouncer
 from testbed.servers.postgres import PostgresServer
 from tests.bot.running import RunBot
+from tests.support.databases import on_postgres
 
 on_empty_postgres = pytest.mark.parametrize("database_url", ["postgres"], indirect=True)
-on_postgres = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
 SHOW_TIMEOUT = text("SHOW lock_timeout")
 
 

@@ -23,7 +23,6 @@ from testbed.rounds import start_round
 from testbed.servers.hosting import Certificate
 from tests.bot.running import RunBot
 
-on_sqlite = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 AddUser = Callable[[str], Awaitable[str]]
 RULES = "+@all -@dangerous +info ~* &*"
 
@@ -65,7 +64,6 @@ async def start(url: str) -> None:
         pass
 
 
-@on_sqlite
 async def test_round_is_played_by_a_restricted_user(
     run_bot: RunBot, redis: Redis, group: Chat, ana: User
 ) -> None:
@@ -122,7 +120,6 @@ async def test_valkey_scheme_is_accepted(tls_url: str, monkeypatch: pytest.Monke
     assert url.get_secret_value() == tls_url
 
 
-@on_sqlite
 async def test_server_with_an_empty_info_runs_and_has_its_limits_restored_periodically(
     redis_url: str,
     migrated_database_url: str,

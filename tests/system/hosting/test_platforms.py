@@ -38,7 +38,6 @@ def test_discarded_disk_is_refused_until_the_data_has_another_place(
     load_settings().check_disk()
 
 
-@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 async def test_new_process_is_ready_while_the_old_one_still_polls(
     run_bot: RunBot, redis: Redis, redis_url: str
 ) -> None:

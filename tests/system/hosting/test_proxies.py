@@ -108,7 +108,6 @@ async def test_documented_nginx_site_logs_failed_requests_without_credentials(
     assert "Connection refused" in logged
 
 
-@pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 @pytest.mark.parametrize("upstream_path", ["/", ""], ids=["prefix removed", "prefix kept"])
 async def test_webhook_and_event_stream_work_below_a_path_of_nginx(
     run_bot: RunBot, telegram: FakeTelegram, group: Chat, ana: User, upstream_path: str

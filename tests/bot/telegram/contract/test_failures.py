@@ -27,6 +27,7 @@ from tests.bot.running import RunBot, choose_public_address
 from tests.bot.telegram.contract import scenarios
 from tests.bot.telegram.contract.scenarios import Case, Count, Shared
 from tests.bot.telegram.contract.sources import find_used_methods
+from tests.support.databases import on_postgres
 
 _MAX_CASES: Final = 50
 """More cases at once would time out on a busy machine."""
@@ -212,7 +213,7 @@ async def _run_rows(table: Table, shared: Shared, telegram: FakeTelegram) -> lis
 
 
 # SQLite syncs each commit, one at a time. On a busy disk the cases would time out.
-@pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
+@on_postgres
 async def test_bot_recovers_from_each_failure_of_each_method(
     table: Table,
     telegram: FakeTelegram,

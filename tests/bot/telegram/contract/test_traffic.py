@@ -31,6 +31,7 @@ from tests.bot.running import RunBot, choose_public_address
 from tests.bot.telegram.contract.sources import find_used_methods
 from tests.bot.telegram.guessing import choose, open_menu
 from tests.bot.telegram.links import launch_data, open_from
+from tests.support.databases import on_postgres
 
 _BUTTON: Final = {"text": "a", "callback_data": "a", "colour": "red"}
 _WRONG_CALLS: Final = {
@@ -160,7 +161,7 @@ async def play(telegram: FakeTelegram, run_bot: RunBot, **changes: Any) -> None:
         await wait_until(lambda: len(telegram.descriptions) == 12, "the profile is published")
 
 
-@pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
+@on_postgres
 @pytest.mark.usefixtures("quick_deletions")
 async def test_calls_results_and_updates_match_aiograms_models(
     validator: asyncio.subprocess.Process,

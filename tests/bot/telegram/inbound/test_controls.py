@@ -32,8 +32,6 @@ from tests.bot.telegram.inbound.entry import (
     read_counter,
 )
 
-pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
-
 
 async def build_controls(chat: Chat, user: User, *controls: str) -> list[Json]:
     """Type each control that is a command, and press the others."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-import pytest
 from redis.asyncio import Redis
 
 from bot.telegram.admins import ChatAdmins
@@ -32,8 +31,6 @@ from tests.bot.telegram.inbound.entry import (
     read_counter,
 )
 from tests.testbed.fake_telegram.client import connect
-
-pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 
 
 @asynccontextmanager

@@ -8,9 +8,10 @@ from engine.service.core.context import Services
 from testbed.fake_telegram import ANONYMOUS_ADMIN, Chat, User
 from testbed.room import Room, score_all
 from tests.bot.telegram.inbound.entry import build_updates, handle_all
-from tests.support.databases import on_sqlite
+from tests.support.databases import on_both
 
 
+@on_both
 async def test_right_code_beside_words_wins_and_its_copy_is_too_late(
     services: Services, inbox: Inbox, playing: Room, group: Chat, ben: User
 ) -> None:
@@ -23,7 +24,6 @@ async def test_right_code_beside_words_wins_and_its_copy_is_too_late(
     assert [refusal.reason for refusal in await playing.messages(Refusal)] == [Reason.TOO_LATE]
 
 
-@on_sqlite
 @pytest.mark.parametrize("command", ["/board", "/pause", "/endgame"])
 async def test_talk_that_nearly_fits_the_round_reaches_no_queue(
     services: Services, inbox: Inbox, playing: Room, group: Chat, command: str

@@ -6,13 +6,10 @@ from base64 import b64encode
 from itertools import chain
 from typing import Final
 
-import pytest
 from playwright.async_api import Browser
 
 from engine.game.themes import THEMES
 from testbed.browser import Player
-
-pytestmark = pytest.mark.parametrize("migrated_database_url", ["sqlite"], indirect=True)
 
 MIN_PIXELS: Final = 40
 """Of a tile of 40 px. An outline that stands out has more."""
