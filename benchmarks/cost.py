@@ -19,7 +19,7 @@ import uvloop
 from redis.asyncio import Redis
 from sqlalchemy import Table, func, select, text
 
-from benchmarks.crowd import Action, Player, act_in_turn, read_known_round
+from benchmarks.crowd import Action, act_in_turn
 from benchmarks.figure import Figure, compare
 from benchmarks.processes import find_pids, open_installation, read_cpu_s, read_resident_bytes
 from engine.ids import MESSAGE
@@ -28,6 +28,7 @@ from engine.store.database import Database
 from engine.store.tables import guesses, outbox
 from testbed.fake_telegram import Chat, FakeTelegram
 from testbed.installation import Installation, choose_webhook_settings, find_baseline_python
+from testbed.player import Player, open_rounds
 from testbed.waiting import wait_until
 
 _CHATS: Final = 16
@@ -113,7 +114,7 @@ class _Version:
         self._guesses = 0
 
     async def warm_up(self) -> None:
-        owners = await self._open_rounds(_CHATS)
+        owners = await open_rounds(self._telegram, self._database, _CHATS)
         for owner in owners * _PLAYERS_PER_CHAT:
             self._players.append(replace(owner, user=self._telegram.user("Player")))
         await self._guess_together(self._players, Player.type_guess)
@@ -128,7 +129,7 @@ class _Version:
             await self._guess_one_by_one(self._players, Player.tap_guess)
 
     async def end_rounds(self) -> None:
-        winners = await self._open_rounds(2 * _CHATS)
+        winners = await open_rounds(self._telegram, self._database, 2 * _CHATS)
         await self._guess_together(winners * 8, Player.type_guess)
         async with self._measure_cpu("a round's end"):
             await self._guess_one_by_one(winners, lambda each: each.type_codes(each.round.secret))
@@ -154,7 +155,7 @@ class _Version:
         await self._set_log_statement("none")
 
     async def measure_memory(self, users: int) -> None:
-        owners = await self._open_rounds(100)
+        owners = await open_rounds(self._telegram, self._database, 100)
         before_mb = self._read_memory_mb()
         for _ in range(users // 1_000):
             players = []
@@ -166,19 +167,6 @@ class _Version:
             self.samples[_Metric(f"memory of the {name}", "MB", "200")].append(before_mb[name])
             growth = _Metric(f"growth of the {name} after {users:,} users", "MB", "20")
             self.samples[growth].append(after_mb - before_mb[name])
-
-    async def _open_rounds(self, count: int) -> list[Player]:
-        """Open a round in each of ``count`` new groups. Return their owners."""
-        chats = [
-            self._telegram.supergroup("Room", self._telegram.user("Owner")) for _ in range(count)
-        ]
-        for chat in chats:
-            await _wait_for_answer(chat, chat.send(chat.owner, "/newgame normal 60"))
-        owners = []
-        for chat in chats:
-            round_ = await read_known_round(self._database, chat)
-            owners.append(Player(chat.owner, chat, round_))
-        return owners
 
     async def _guess_one_by_one(self, players: Sequence[Player], guess: Action) -> None:
         for player in players:

@@ -4,114 +4,32 @@ from __future__ import annotations
 
 import asyncio
 import json
-import random
 import re
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
-from functools import partial
 from typing import Final
 from uuid import uuid4
 
 from init_data_py import sign
-from sqlalchemy import select
 
 from bot.runtime.startup import open_services
 from bot.settings import load_settings
-from engine.game.themes import THEMES, Theme
-from engine.ids import ROUND, RoundId
 from engine.service.core.context import Services
-from engine.store.database import Database
-from engine.store.tables import chats, rooms, rounds
-from testbed.fake_telegram import Chat, FakeTelegram, User
+from testbed.fake_telegram import FakeTelegram
 from testbed.fake_telegram.http_messages import read_http
 from testbed.fake_telegram.webhook import Connection
 from testbed.installation import Installation, choose_webhook_settings
+from testbed.player import Player, open_rounds
 from testbed.rounds import live_boards
-from testbed.waiting import wait_until
 
 PLAYERS_PER_GROUP: Final = 4
 PRESSES_PER_GUESS: Final = 6
 """Five emoji and *Guess*, in a ``normal`` round."""
 _CONCURRENCY: Final = 100
 """Maximum number of concurrent webhook requests from Telegram."""
-PRESS_INTERVAL_S: Final = 0.25
 _TOKEN: Final = re.compile(rb'"token": "(.*?)"')
-
-
-@dataclass(frozen=True, slots=True)
-class KnownRound:
-    id: RoundId
-    theme: Theme
-    keyboard: tuple[str, ...]
-    secret: tuple[str, ...]
-
-
-async def read_known_round(database: Database, chat: Chat) -> KnownRound:
-    """Read a chat's open round. It names its columns, because a baseline has an older schema."""
-    query = (
-        select(rounds.c.id, rounds.c.theme, rounds.c.keyboard, rounds.c.secret)
-        .select_from(rounds.join(rooms).join(chats))
-        .where(chats.c.chat_ref == chat.id, rounds.c.over_ms.is_(None))
-    )
-    async with database.reading() as sql:
-        row = (await sql.execute(query)).one()
-    keyboard = tuple(row.keyboard.split())
-    return KnownRound(row.id, THEMES[row.theme], keyboard, tuple(row.secret.split()))
-
-
-@dataclass(frozen=True, slots=True)
-class Player:
-    user: User
-    chat: Chat
-    round: KnownRound
-
-    def draw_wrong_codes(self) -> tuple[str, ...]:
-        while True:
-            codes = tuple(random.sample(self.round.keyboard, len(self.round.secret)))
-            if codes != self.round.secret:
-                return codes
-
-    async def type_codes(self, codes: tuple[str, ...]) -> None:
-        await self.chat.send(self.user, "".join(self.round.theme.emoji_of(codes)))
-
-    async def type_guess(self) -> None:
-        await self.type_codes(self.draw_wrong_codes())
-
-    async def tap_guess(self) -> None:
-        """Press the buttons for a guess, and wait for each toast."""
-        board = live_boards(self.chat)[-1]
-        for data in self._draw_presses():
-            press = await self.chat.press(self.user, board, data=data)
-            await press.answer
-
-    async def tap_guess_steadily(self) -> None:
-        """Press the buttons for a guess at a fast player's pace, without waiting for toasts."""
-        board = live_boards(self.chat)[-1]
-        for data in self._draw_presses():
-            await self.chat.press(self.user, board, data=data)
-            await asyncio.sleep(PRESS_INTERVAL_S)
-
-    def _draw_presses(self) -> list[str]:
-        """Return the callback data of the presses for a wrong guess."""
-        buttons = [self.round.keyboard.index(code) for code in self.draw_wrong_codes()]
-        digits = self.round.id.removeprefix(ROUND)
-        taps = [f"t{digits}:{button}" for button in buttons]
-        return [*taps, f"g{digits}"]
-
-
-async def open_rounds(telegram: FakeTelegram, database: Database, count: int) -> list[Player]:
-    """Open a ``normal`` round in ``count`` new groups. Return their owners."""
-    groups = [telegram.supergroup("Room", telegram.user("Owner")) for _ in range(count)]
-    for chat in groups:
-        await chat.send(chat.owner, "/newgame normal 60")
-    owners = []
-    for chat in groups:
-        await wait_until(partial(live_boards, chat), "the board is sent", 120_000, poll_ms=100)
-        round_ = await read_known_round(database, chat)
-        owners.append(Player(chat.owner, chat, round_))
-    return owners
 
 
 async def _add_players(owners: Sequence[Player]) -> list[Player]:

@@ -13,7 +13,7 @@ import uvloop
 from redis.asyncio import Redis
 from sqlalchemy import Table, column, func, select, text
 
-from benchmarks.crowd import PLAYERS_PER_GROUP, Action, MiniApps, Player, act_in_turn, open_crowd
+from benchmarks.crowd import PLAYERS_PER_GROUP, Action, MiniApps, act_in_turn, open_crowd
 from benchmarks.figure import Figure
 from benchmarks.processes import PROCESSES, find_pids, open_installation, read_resident_bytes
 from bot.web.server import raise_file_limit
@@ -21,6 +21,7 @@ from engine.service.core.context import Services
 from engine.store.tables import guesses, outbox
 from testbed.fake_telegram import FakeTelegram
 from testbed.installation import Installation
+from testbed.player import Player
 from testbed.waiting import wait_until
 
 _GUESSES_PER_STEP: Final = 5

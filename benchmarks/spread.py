@@ -16,13 +16,14 @@ from typing import Any, Final, NamedTuple
 import uvloop
 from redis import Redis
 
-from benchmarks.crowd import PRESSES_PER_GUESS, Player, act_in_turn, open_rounds
+from benchmarks.crowd import PRESSES_PER_GUESS, act_in_turn
 from benchmarks.figure import Figure, compare
 from benchmarks.processes import open_installation
 from bot.runtime.valkey import EmbeddedValkey
 from engine.store.database import Database
 from testbed.fake_telegram import FakeTelegram
 from testbed.installation import Installation, choose_webhook_settings
+from testbed.player import Player, open_rounds
 from testbed.ports import reserve_port
 from testbed.servers.cluster import Cluster
 

@@ -25,19 +25,20 @@ from typing import Final
 
 import uvloop
 
-from benchmarks.crowd import PLAYERS_PER_GROUP, PRESS_INTERVAL_S, PRESSES_PER_GUESS, offer
+from benchmarks.crowd import PLAYERS_PER_GROUP, PRESSES_PER_GUESS, offer
 from benchmarks.figure import Figure, compare
 from benchmarks.processes import run_plain_bot
 from testbed.fake_telegram import Chat, FakeTelegram, Message
 from testbed.installation import Installation, find_baseline_python
+from testbed.player import open_groups
 from testbed.rounds import list_keys, live_boards
-from testbed.waiting import wait_until
 
 _GROUPS: Final = 200
 _QUIET_GROUPS: Final = 30
 _QUIET_RATE: Final = 5
 """Typed guesses a second. Each quiet group then stays below its own rate limit."""
 _KEYS: Final = 12
+_PRESS_INTERVAL_S: Final = 0.25
 _STEADY_RATE: Final = 250
 _CALIBRATION_RATE: Final = 2_000
 _OVERLOAD: Final = 1.5
@@ -98,7 +99,7 @@ async def _run_up(python: str, telegram: FakeTelegram, home: Path) -> AsyncItera
 async def _play(run_bot: RunBot, flood_rate: float) -> _Run:
     with tempfile.TemporaryDirectory(prefix="codemojex-bench-") as home:
         async with FakeTelegram(is_unlimited=True) as telegram, run_bot(telegram, Path(home)):
-            chats = await _open_rounds(telegram)
+            chats = await open_groups(telegram, _GROUPS + _QUIET_GROUPS)
             gc.freeze()  # the fake keeps every message, and collecting would stall the schedule
             tappers = _Tappers(chats[:_GROUPS])
             typists = _Typists(chats[_GROUPS:])
@@ -112,16 +113,6 @@ async def _play(run_bot: RunBot, flood_rate: float) -> _Run:
             presses_per_s = await tappers.measure_rate(_FLOOD_S)
             await flooding
     return _Run(median(typists.waits_ms), presses_per_s)
-
-
-async def _open_rounds(telegram: FakeTelegram) -> list[Chat]:
-    count = _GROUPS + _QUIET_GROUPS
-    chats = [telegram.supergroup("Room", telegram.user("Owner")) for _ in range(count)]
-    for chat in chats:
-        await chat.send(chat.owner, "/newgame normal 60")
-    for chat in chats:
-        await wait_until(partial(live_boards, chat), "the board is sent", 120_000, poll_ms=100)
-    return chats
 
 
 def _draw_guess(board: Message) -> list[str]:
@@ -153,7 +144,7 @@ class _Tappers:
         for count, label in enumerate([*guess, "Guess"], 1):
             press = await board.chat.press(user, board, label)
             press.answer.add_done_callback(partial(self._read_toast, "".join(guess[:count])))
-            await asyncio.sleep(PRESS_INTERVAL_S)
+            await asyncio.sleep(_PRESS_INTERVAL_S)
 
     def _read_toast(self, draft: str, toast: asyncio.Future[str]) -> None:
         if draft in toast.result():

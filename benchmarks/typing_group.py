@@ -11,11 +11,11 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Final
 
-from benchmarks.crowd import read_known_round
 from benchmarks.processes import open_installation
 from engine.store.database import Database
 from testbed.fake_telegram import FakeTelegram, Message, User
 from testbed.installation import find_baseline_python
+from testbed.player import NEW_GAME, read_known_round
 from testbed.rounds import list_keys, live_boards
 from testbed.waiting import wait_until
 
@@ -74,7 +74,7 @@ class TypingGroup:
         self._code = ""
 
     async def open_round(self) -> None:
-        command = await self.chat.send(self.chat.owner, "/newgame normal 60")
+        command = await self.chat.send(self.chat.owner, NEW_GAME)
 
         def find_boards() -> list[Message]:
             return [board for board in live_boards(self.chat) if board.id > command.id]

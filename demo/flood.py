@@ -2,7 +2,6 @@
 
 import asyncio
 import itertools
-import random
 from dataclasses import asdict, dataclass, field
 from typing import Final, Literal
 
@@ -15,6 +14,7 @@ from engine.ids import RoomId
 from engine.service.core.context import Services
 from testbed.fake_telegram import Chat
 from testbed.fifo import FIFO_GROUP
+from testbed.player import draw_wrong_guess
 
 # The page, static/index.html, quotes the next three figures.
 DURATION_S: Final = 20
@@ -134,9 +134,7 @@ class Flood:
         _, round_ = await read_game(self._services, chat)
         if round_ is None:
             return
-        guess = round_.secret
-        while guess == round_.secret:
-            guess = tuple(random.sample(round_.keyboard, round_.size.places))
+        guess = draw_wrong_guess(round_.keyboard, round_.secret)
         message = await chat.send(chat.owner, "".join(round_.theme.emoji_of(guess)))
         self.time_your_guess(message_request_id(chat.id, message.id))
 
