@@ -18,7 +18,8 @@ from typing import Final
 import uvloop
 
 from benchmarks.figure import Figure, compare_with_baseline
-from benchmarks.typing_group import INTERVAL_S, TypingGroup, list_pythons, run_up
+from benchmarks.processes import list_pythons
+from benchmarks.typing_group import INTERVAL_S, TypingGroup, run_strictly
 from testbed.fake_telegram import FakeTelegram, Fault, GlobalLimit
 
 _SLOW_MODE_S: Final = 10
@@ -99,7 +100,7 @@ def _report_rate(plan: _Plan, aim: str = "") -> Iterator[Figure]:
 
 
 async def _play(python: str, plan: _Plan) -> _Run:
-    async with run_up(python) as (telegram, database):
+    async with run_strictly(python) as (telegram, database):
         groups = [TypingGroup(telegram, database) for _ in range(plan.groups)]
         slow_groups = [TypingGroup(telegram, database) for _ in range(plan.slow_groups)]
         winners = [TypingGroup(telegram, database) for _ in range(plan.winning_groups)]

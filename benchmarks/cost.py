@@ -17,9 +17,9 @@ from typing import Final
 
 import uvloop
 from redis.asyncio import Redis
-from sqlalchemy import Table, func, select, text
+from sqlalchemy import func, select, text
 
-from benchmarks.crowd import Action, act_in_turn
+from benchmarks.crowd import Action, act_in_turn, wait_for_rows
 from benchmarks.figure import Figure, compare
 from benchmarks.processes import find_pids, open_installation, read_cpu_s, read_resident_bytes
 from engine.ids import MESSAGE
@@ -172,7 +172,7 @@ class _Version:
         for player in players:
             await _wait_for_answer(player.chat, guess(player))
         self._guesses += len(players)
-        await self._wait_for_rows(outbox, 0)
+        await wait_for_rows(self._database, outbox, 0)
 
     async def _guess_together(self, players: Sequence[Player], guess: Action) -> None:
         """Hold the answers back meanwhile, because a slower version would send more messages."""
@@ -180,17 +180,9 @@ class _Version:
         await messages.pause_queue()
         await act_in_turn(players, guess)
         self._guesses += len(players)
-        await self._wait_for_rows(guesses, self._guesses)
+        await wait_for_rows(self._database, guesses, self._guesses)
         await messages.resume_queue()
-        await self._wait_for_rows(outbox, 0)
-
-    async def _wait_for_rows(self, table: Table, count: int) -> None:
-        async def has_rows() -> bool:
-            async with self._database.reading() as sql:
-                result = await sql.execute(select(func.count()).select_from(table))
-                return bool(result.scalar_one() == count)
-
-        await wait_until(has_rows, f"{table.name} has {count} rows", _TIMEOUT_MS, poll_ms=100)
+        await wait_for_rows(self._database, outbox, 0)
 
     @asynccontextmanager
     async def _measure_cpu(self, name: str) -> AsyncIterator[None]:

@@ -13,16 +13,19 @@ from typing import Final
 from uuid import uuid4
 
 from init_data_py import sign
+from sqlalchemy import Table, func, select
 
 from bot.runtime.startup import open_services
 from bot.settings import load_settings
 from engine.service.core.context import Services
+from engine.store.database import Database
 from testbed.fake_telegram import FakeTelegram
 from testbed.fake_telegram.http_messages import read_http
 from testbed.fake_telegram.webhook import Connection
 from testbed.installation import Installation, choose_webhook_settings
 from testbed.player import Player, open_rounds
 from testbed.rounds import live_boards
+from testbed.waiting import wait_until
 
 PLAYERS_PER_GROUP: Final = 4
 PRESSES_PER_GUESS: Final = 6
@@ -54,6 +57,15 @@ async def act_in_turn(players: Iterable[Player], action: Action) -> None:
             await action(player)
 
     await asyncio.gather(*(act() for _ in range(_CONCURRENCY)))
+
+
+async def wait_for_rows(database: Database, table: Table, count: int) -> None:
+    async def has_rows() -> bool:
+        async with database.reading() as sql:
+            found = await sql.execute(select(func.count()).select_from(table))
+            return bool(found.scalar_one() == count)
+
+    await wait_until(has_rows, f"{table.name} has {count} rows", 300_000, poll_ms=100)
 
 
 async def offer(

@@ -11,9 +11,16 @@ from typing import Final
 
 import uvloop
 from redis.asyncio import Redis
-from sqlalchemy import Table, column, func, select, text
+from sqlalchemy import column, text
 
-from benchmarks.crowd import PLAYERS_PER_GROUP, Action, MiniApps, act_in_turn, open_crowd
+from benchmarks.crowd import (
+    PLAYERS_PER_GROUP,
+    Action,
+    MiniApps,
+    act_in_turn,
+    open_crowd,
+    wait_for_rows,
+)
 from benchmarks.figure import Figure
 from benchmarks.processes import PROCESSES, find_pids, open_installation, read_resident_bytes
 from bot.web.server import raise_file_limit
@@ -22,11 +29,9 @@ from engine.store.tables import guesses, outbox
 from testbed.fake_telegram import FakeTelegram
 from testbed.installation import Installation
 from testbed.player import Player
-from testbed.waiting import wait_until
 
 _GUESSES_PER_STEP: Final = 5
 """Guesses per player for each input method: Mini App, buttons and typing."""
-_MAX_STEP_MS: Final = 300_000
 _POSTGRESQL_BYTES: Final = "SELECT pg_total_relation_size(CAST(:name AS text))"
 _SQLITE_BYTES: Final = """
     SELECT sum(pgsize) AS size FROM dbstat JOIN sqlite_schema USING (name) WHERE tbl_name = :name
@@ -125,21 +130,13 @@ class _Run:
         await self._messages.pause_queue()
         for _ in range(_GUESSES_PER_STEP):
             await act_in_turn(players, action)
-        await self._wait_for_rows(guesses, self._guesses)
+        await wait_for_rows(self._database, guesses, self._guesses)
         await self._messages.resume_queue()
         await self._wait_until_idle()
 
     async def _wait_until_idle(self) -> None:
-        await self._wait_for_rows(guesses, self._guesses)
-        await self._wait_for_rows(outbox, 0)
-
-    async def _wait_for_rows(self, table: Table, count: int) -> None:
-        async def has_rows() -> bool:
-            async with self._database.reading() as sql:
-                found = await sql.execute(select(func.count()).select_from(table))
-                return bool(found.scalar_one() == count)
-
-        await wait_until(has_rows, f"{table.name} has {count} rows", _MAX_STEP_MS, poll_ms=500)
+        await wait_for_rows(self._database, guesses, self._guesses)
+        await wait_for_rows(self._database, outbox, 0)
 
     def _add_figure(self, what: str, value: float, unit: str) -> None:
         self.figures.append(Figure(f"{self._title}: {what}", value, unit))

@@ -9,13 +9,11 @@ from __future__ import annotations
 import asyncio
 import gc
 import sys
-import tempfile
 import time
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import asynccontextmanager
 from functools import partial
 from itertools import chain, cycle
-from pathlib import Path
 from statistics import quantiles
 from typing import Final
 
@@ -23,8 +21,8 @@ import uvloop
 
 from benchmarks.crowd import offer
 from benchmarks.figure import Figure, compare
-from benchmarks.processes import open_installation, run_plain_bot
-from benchmarks.typing_group import INTERVAL_S, TypingGroup, list_pythons
+from benchmarks.processes import RunBot, list_pythons, run_plain_bot, run_up
+from benchmarks.typing_group import INTERVAL_S, TypingGroup
 from testbed.fake_telegram import FakeTelegram
 
 _ROUND_TRIP_MS: Final = 100
@@ -36,24 +34,22 @@ _QUIET_GROUPS: Final = 100
 _FLOOD_RATE: Final = 300
 _PLAIN: Final = "the plain bot"
 
-RunBot = Callable[[FakeTelegram], AbstractAsyncContextManager[None]]
-
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
     yield from _compare_rates(run_count=1 if is_quick else 3)
-    up = partial(_run_up, sys.executable, "SQLite")
-    ours, plain = [uvloop.run(_measure_flood(bot)) * 1_000 for bot in (up, _run_plain_bot)]
+    up = partial(run_up, sys.executable, "SQLite")
+    ours, plain = [uvloop.run(_measure_flood(bot)) * 1_000 for bot in (up, run_plain_bot)]
     what = f"quiet p95 beside one room's {_FLOOD_RATE} guesses a second"
     yield compare(what, "ms", [ours], _PLAIN, [plain])
     growth = 2 if is_quick else 1.25
-    ours, plain = [uvloop.run(_find_limit(bot, growth)) for bot in (up, _run_plain_bot)]
+    ours, plain = [uvloop.run(_find_limit(bot, growth)) for bot in (up, run_plain_bot)]
     yield compare("groups answered within a second", "", [ours], _PLAIN, [plain])
 
 
 def _compare_rates(run_count: int) -> Iterator[Figure]:
     for database, aim in (("SQLite", "1.5x 0.5.0"), ("PostgreSQL", "1.3x 0.5.0")):
-        bots: list[RunBot] = [partial(_run_up, it, database) for it in list_pythons()]
-        bots.append(_run_plain_bot)
+        bots: list[RunBot] = [partial(run_up, it, database) for it in list_pythons()]
+        bots.append(run_plain_bot)
         rates: dict[RunBot, list[float]] = {bot: [] for bot in bots}
         for bot in bots * run_count:
             rates[bot].append(uvloop.run(_measure_rate(bot)))
@@ -62,23 +58,6 @@ def _compare_rates(run_count: int) -> Iterator[Figure]:
         yield compare(what, "/s", ours, _PLAIN, plain)
         for baseline in baselines:
             yield compare(what, "/s", ours, "the baseline", baseline, aim=aim)
-
-
-@asynccontextmanager
-async def _run_plain_bot(telegram: FakeTelegram) -> AsyncIterator[None]:
-    with tempfile.TemporaryDirectory(prefix="codemojex-bench-") as home:
-        async with run_plain_bot(telegram, Path(home)):
-            yield
-
-
-@asynccontextmanager
-async def _run_up(python: str, database: str, telegram: FakeTelegram) -> AsyncIterator[None]:
-    with open_installation(database) as installation:
-        installation.python = python
-        await asyncio.to_thread(installation.configure, telegram.url, telegram.token)
-        await installation.start("up")
-        yield
-        installation.kill("up")  # a shutdown would first send the answers that wait
 
 
 @asynccontextmanager

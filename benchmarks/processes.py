@@ -6,18 +6,20 @@ import asyncio
 import os
 import sys
 import tempfile
-from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
 import psutil
 
 from testbed.fake_telegram import FakeTelegram
-from testbed.installation import Installation
+from testbed.installation import Installation, find_baseline_python
 
 PROCESSES: Final = {"SQLite": ("up",), "PostgreSQL": ("bot", "worker")}
 """The processes that usually run with each database."""
+
+RunBot = Callable[[FakeTelegram], AbstractAsyncContextManager[object]]
 
 
 @contextmanager
@@ -34,16 +36,33 @@ def open_installation(
         yield installation
 
 
+def list_pythons() -> list[str]:
+    """Return this checkout's Python, and that of ``CODEMOJEX_BASELINE`` if it is set."""
+    return list(filter(None, [sys.executable, find_baseline_python()]))
+
+
 @asynccontextmanager
-async def run_plain_bot(telegram: FakeTelegram, home: Path) -> AsyncIterator[None]:
+async def run_up(python: str, database: str, telegram: FakeTelegram) -> AsyncIterator[Installation]:
+    """Run ``codemojex up`` with its defaults."""
+    with open_installation(database) as installation:
+        installation.python = python
+        await asyncio.to_thread(installation.configure, telegram.url, telegram.token)
+        await installation.start("up")
+        yield installation
+        installation.kill("up")  # a shutdown would first send the answers that wait
+
+
+@asynccontextmanager
+async def run_plain_bot(telegram: FakeTelegram) -> AsyncIterator[None]:
     environment = os.environ | {"TELEGRAM_API": telegram.url, "TELEGRAM_TOKEN": telegram.token}
     command = (sys.executable, "-m", "benchmarks.plain_bot")
-    bot = await asyncio.create_subprocess_exec(*command, cwd=home, env=environment)
-    try:
-        yield
-    finally:
-        bot.kill()
-        await bot.wait()
+    with tempfile.TemporaryDirectory(prefix="codemojex-bench-") as home:
+        bot = await asyncio.create_subprocess_exec(*command, cwd=home, env=environment)
+        try:
+            yield
+        finally:
+            bot.kill()
+            await bot.wait()
 
 
 def find_pids(installation: Installation) -> dict[str, int]:

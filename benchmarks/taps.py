@@ -12,14 +12,11 @@ import gc
 import itertools
 import random
 import sys
-import tempfile
 import time
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
 from statistics import median
 from typing import Final
 
@@ -27,9 +24,9 @@ import uvloop
 
 from benchmarks.crowd import PLAYERS_PER_GROUP, PRESSES_PER_GUESS, offer
 from benchmarks.figure import Figure, compare
-from benchmarks.processes import run_plain_bot
+from benchmarks.processes import RunBot, run_plain_bot, run_up
 from testbed.fake_telegram import Chat, FakeTelegram, Message
-from testbed.installation import Installation, find_baseline_python
+from testbed.installation import find_baseline_python
 from testbed.player import open_groups
 from testbed.rounds import list_keys, live_boards
 
@@ -50,8 +47,6 @@ _OURS: Final = "Codemojex"
 _PLAIN: Final = "the plain bot"
 _BASELINE: Final = "the baseline"
 
-RunBot = Callable[[FakeTelegram, Path], AbstractAsyncContextManager[None]]
-
 
 @dataclass(frozen=True, slots=True)
 class _Run:
@@ -62,9 +57,10 @@ class _Run:
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
-    bots: dict[str, RunBot] = {_OURS: partial(_run_up, sys.executable), _PLAIN: run_plain_bot}
+    ours = partial(run_up, sys.executable, "SQLite")
+    bots: dict[str, RunBot] = {_OURS: ours, _PLAIN: run_plain_bot}
     if baseline_python := find_baseline_python():
-        bots[_BASELINE] = partial(_run_up, baseline_python)
+        bots[_BASELINE] = partial(run_up, baseline_python, "SQLite")
     flood_rate = _OVERLOAD * uvloop.run(_play(run_plain_bot, _CALIBRATION_RATE)).presses_per_s
     yield Figure("presses offered in the flood", flood_rate, "/s")
     presses_per_s = defaultdict(list)
@@ -82,36 +78,21 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
         yield compare(what, "ms", quiet_ms[_OURS], other, quiet_ms[other])
 
 
-@asynccontextmanager
-async def _run_up(python: str, telegram: FakeTelegram, home: Path) -> AsyncIterator[None]:
-    installation = Installation(home)
-    installation.python = python
-    installation.database_url = f"sqlite:///{home}/codemojex.sqlite"
-    with installation.valkey:
-        await asyncio.to_thread(installation.configure, telegram.url, telegram.token)
-        await installation.start("up")
-        try:
-            yield
-        finally:
-            installation.kill("up")
-
-
 async def _play(run_bot: RunBot, flood_rate: float) -> _Run:
-    with tempfile.TemporaryDirectory(prefix="codemojex-bench-") as home:
-        async with FakeTelegram(is_unlimited=True) as telegram, run_bot(telegram, Path(home)):
-            chats = await open_groups(telegram, _GROUPS + _QUIET_GROUPS)
-            gc.freeze()  # the fake keeps every message, and collecting would stall the schedule
-            tappers = _Tappers(chats[:_GROUPS])
-            typists = _Typists(chats[_GROUPS:])
-            await tappers.tap(_STEADY_RATE, _WARM_UP_S)
-            await asyncio.gather(
-                tappers.tap(_STEADY_RATE, _STEADY_S),
-                offer(typists.type_guess, _QUIET_RATE, _STEADY_S),
-            )
-            flooding = asyncio.create_task(tappers.tap(flood_rate, _WARM_UP_S + _FLOOD_S))
-            await asyncio.sleep(_WARM_UP_S)
-            presses_per_s = await tappers.measure_rate(_FLOOD_S)
-            await flooding
+    async with FakeTelegram(is_unlimited=True) as telegram, run_bot(telegram):
+        chats = await open_groups(telegram, _GROUPS + _QUIET_GROUPS)
+        gc.freeze()  # the fake keeps every message, and collecting would stall the schedule
+        tappers = _Tappers(chats[:_GROUPS])
+        typists = _Typists(chats[_GROUPS:])
+        await tappers.tap(_STEADY_RATE, _WARM_UP_S)
+        await asyncio.gather(
+            tappers.tap(_STEADY_RATE, _STEADY_S),
+            offer(typists.type_guess, _QUIET_RATE, _STEADY_S),
+        )
+        flooding = asyncio.create_task(tappers.tap(flood_rate, _WARM_UP_S + _FLOOD_S))
+        await asyncio.sleep(_WARM_UP_S)
+        presses_per_s = await tappers.measure_rate(_FLOOD_S)
+        await flooding
     return _Run(median(typists.waits_ms), presses_per_s)
 
 

@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import random
-import sys
 import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Final
 
-from benchmarks.processes import open_installation
+from benchmarks.processes import run_up
 from engine.store.database import Database
 from testbed.fake_telegram import FakeTelegram, Message, User
-from testbed.installation import find_baseline_python
 from testbed.player import NEW_GAME, read_known_round
 from testbed.rounds import list_keys, live_boards
 from testbed.waiting import wait_until
@@ -25,24 +23,14 @@ _PLACES: Final = 5
 _BOARD_TIMEOUT_MS: Final = 300_000
 
 
-def list_pythons() -> list[str]:
-    """Return this checkout's Python, and that of ``CODEMOJEX_BASELINE`` if it is set."""
-    return list(filter(None, [sys.executable, find_baseline_python()]))
-
-
 @asynccontextmanager
-async def run_up(python: str) -> AsyncIterator[tuple[FakeTelegram, Database]]:
-    """Run ``codemojex up`` with its defaults. Fail if it exceeds a limit that it can know."""
-    with open_installation("SQLite") as installation:
-        installation.python = python
+async def run_strictly(python: str) -> AsyncIterator[tuple[FakeTelegram, Database]]:
+    """Run ``codemojex up`` on SQLite. Fail if it exceeds a limit that it can know."""
+    async with FakeTelegram() as telegram, run_up(python, "SQLite", telegram) as installation:
         database = Database(installation.database_url)
-        async with FakeTelegram() as telegram:
-            await asyncio.to_thread(installation.configure, telegram.url, telegram.token)
-            await installation.start("up")
-            yield telegram, database
-            installation.kill("up")  # a shutdown would first send the answers that wait in line
-            await database.close()
-            telegram.assert_clean()
+        yield telegram, database
+        await database.close()
+    telegram.assert_clean()
 
 
 @dataclass(slots=True)

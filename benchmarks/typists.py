@@ -16,7 +16,8 @@ from typing import Final
 import uvloop
 
 from benchmarks.figure import Figure, compare_with_baseline
-from benchmarks.typing_group import TypingGroup, list_pythons, run_up
+from benchmarks.processes import list_pythons
+from benchmarks.typing_group import TypingGroup, run_strictly
 from testbed.fake_telegram import User
 
 _THINKING_S: Final = (5, 19)
@@ -59,7 +60,7 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
 
 async def _play(python: str, duration_s: int) -> dict[_Kind, list[float]]:
     """Return the waits in seconds."""
-    async with run_up(python) as (telegram, database), asyncio.TaskGroup() as tasks:
+    async with run_strictly(python) as (telegram, database), asyncio.TaskGroup() as tasks:
         groups = {TypingGroup(telegram, database): kind for kind in _KINDS * _GROUPS}
         playing = [tasks.create_task(_play_rounds(*pair)) for pair in groups.items()]
         await asyncio.sleep(duration_s)
