@@ -4,8 +4,6 @@ Each group types a guess every ten seconds. With ``CODEMOJEX_BASELINE``, each ru
 same run of that checkout.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -1,7 +1,5 @@
 """Players in many groups who type, tap, or guess in the Mini App."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -3,8 +3,6 @@
 ``benchmarks/queues.py`` has the scenarios, and the settings of each queue.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

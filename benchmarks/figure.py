@@ -1,7 +1,5 @@
 """Benchmark results, and a Valkey server for benchmarks."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ Groups of four play a ``normal`` round: first with ``codemojex up`` on SQLite, t
 a worker on PostgreSQL.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

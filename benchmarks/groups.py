@@ -4,8 +4,6 @@ All bots poll, and each call to Telegram takes 100 ms. With ``CODEMOJEX_BASELINE
 rate is measured too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys

@@ -1,7 +1,5 @@
 """Sets up a benchmark's processes and reads their resource usage."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

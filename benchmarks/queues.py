@@ -4,8 +4,6 @@ Each queue runs one job a call, and 32 at once. We switch off what the others do
 dramatiq's middleware, and saq's results, timeouts and upkeep. It prints a `Result` as JSON.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

@@ -1,7 +1,5 @@
 """How long chats wait behind a flood, beside a locked room, and after PostgreSQL goes silent."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import defaultdict

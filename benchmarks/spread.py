@@ -3,8 +3,6 @@
 Each node counts its own CPU time. Used by docs/scaling.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

@@ -5,8 +5,6 @@ toast shows the emoji that the player has tapped. ``benchmarks/plain_bot.py`` sa
 bot leaves out. If ``CODEMOJEX_BASELINE`` names another checkout, it runs as a third bot.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import itertools

@@ -1,7 +1,5 @@
 """A group that types its guesses, and times them until their scores are in the chat."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -4,8 +4,6 @@ Each player guesses 5 to 19 seconds after their last score. With ``CODEMOJEX_BAS
 checkout plays too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Iterator

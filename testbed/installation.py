@@ -1,7 +1,5 @@
 """Runs bots and workers on real servers, for load tests, chaos tests and benchmarks."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """A Mini App client that uses the HTTP API without a browser."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 from uuid import uuid4

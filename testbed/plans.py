@@ -1,7 +1,5 @@
 """Many rooms on a plan, for tests and benchmarks of a restart."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from engine.ids import CHAT, ROOM, Mint, RoomId

@@ -1,7 +1,5 @@
 """A room without Telegram. Guesses are scored on demand, and answers are read from the outbox."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Iterator, Sequence
 from itertools import count
 from typing import TypeVar

@@ -1,7 +1,5 @@
 """Plays rounds in a simulated chat, and reads their secret codes from the bot's database."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Waits for conditions, so that tests and benchmarks needn't guess how long something takes."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import time

@@ -11,8 +11,6 @@ async with FakeTelegram() as telegram:
     telegram.assert_clean()
 """
 
-from __future__ import annotations
-
 from testbed.fake_telegram.chats import (
     ANONYMOUS_ADMIN,
     AUTO_FORWARD,

@@ -1,7 +1,5 @@
 """Bot API error responses."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

@@ -1,7 +1,5 @@
 """Fault injection for Bot API calls."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from testbed.fake_telegram.chats import Chat

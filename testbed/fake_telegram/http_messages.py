@@ -1,7 +1,5 @@
 """Minimal HTTP: keep-alive connections and bodies with a Content-Length."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Final

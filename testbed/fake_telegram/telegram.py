@@ -1,7 +1,5 @@
 """The fake's entry point: a bot account, its chats, and assertions."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections import Counter

@@ -1,7 +1,5 @@
 """Telegram's text handling: HTML, entities and UTF-16 lengths."""
 
-from __future__ import annotations
-
 import html
 import re
 from typing import Any, Final

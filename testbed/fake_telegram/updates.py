@@ -1,7 +1,5 @@
 """Updates for the bot, kept until it has acknowledged them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Container, Iterable
 from itertools import islice, takewhile

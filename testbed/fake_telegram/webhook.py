@@ -4,8 +4,6 @@ One post is in flight for the messages of a chat, and one for the presses of a p
 that isn't answered with 2xx is posted again: when ``Retry-After`` says, or else with backoff.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import time

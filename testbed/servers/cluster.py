@@ -1,7 +1,5 @@
 """Runs a Valkey Cluster on loopback. Its primaries have equal ranges of slots."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

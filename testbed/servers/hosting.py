@@ -1,7 +1,5 @@
 """Runs the proxies around the bot: PgBouncer, Caddy, nginx and microsocks."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Runs a temporary PostgreSQL server."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

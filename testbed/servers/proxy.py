@@ -1,7 +1,5 @@
 """Simulates failures of the network between a client and a server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

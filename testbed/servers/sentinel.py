@@ -1,7 +1,5 @@
 """Runs a primary, two replicas and three sentinels on loopback."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

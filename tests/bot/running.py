@@ -1,7 +1,5 @@
 """Builds a bot's settings and parts for the fake Telegram, and waits for a running bot."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs ``python -m demo`` in a new process, and operates its page."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """``make demo``, as a stranger uses it in a browser."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing

@@ -1,7 +1,5 @@
 """Devices and a password prompt for browser tests, and helpers for taking screenshots."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections.abc import Callable, Coroutine, Iterator

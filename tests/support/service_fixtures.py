@@ -1,7 +1,5 @@
 """A pytest plugin: services without Telegram, a room, their clock and their SQL statements."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator, Callable, Iterator
 

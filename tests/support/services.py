@@ -1,7 +1,5 @@
 """Reads and changes the queues, messages and heartbeats of ``Services``."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 

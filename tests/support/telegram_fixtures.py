@@ -1,7 +1,5 @@
 """A pytest plugin: the fake Telegram, a group with Ana and Ben, and a bot to run there."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

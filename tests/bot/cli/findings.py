@@ -1,7 +1,5 @@
 """Collects the findings of ``codemojex doctor`` instead of printing them."""
 
-from __future__ import annotations
-
 
 class Lines(list[str]):
     def ok(self, text: str) -> None:

@@ -1,7 +1,5 @@
 """``codemojex console`` prints a link that works."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import time

@@ -1,7 +1,5 @@
 """``codemojex doctor --chat`` tries a board in a chat, and explains Telegram's refusals."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path

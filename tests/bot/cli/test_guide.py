@@ -1,7 +1,5 @@
 """The guide in docs/deployment.md works as it is written, from the token to a rollback."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """A token, a database and a Redis that don't belong together are refused."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from subprocess import Popen

@@ -1,7 +1,5 @@
 """``codemojex up`` with CODEMOJEX_OPERATOR_CHAT."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from subprocess import Popen

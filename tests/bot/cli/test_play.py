@@ -1,7 +1,5 @@
 """``codemojex play`` as a person starts it."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

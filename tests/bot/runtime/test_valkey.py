@@ -1,7 +1,5 @@
 """The embedded Valkey keeps acknowledged writes and exits with its parent process."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import resource

@@ -1,7 +1,5 @@
 """Follows a chat's links to the daily and the Mini App, as a Telegram client does."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """Shows a simulated chat on a phone's screen, in a browser."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from html import escape
 from pathlib import Path

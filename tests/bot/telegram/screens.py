@@ -1,7 +1,5 @@
 """Renders chats with the bot's real messages into ``docs/screens``: ``make screens``."""
 
-from __future__ import annotations
-
 import asyncio
 from base64 import b64encode
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """The time from receiving a typed guess until Telegram confirms its answer."""
 
-from __future__ import annotations
-
 import pytest
 from redis.asyncio import Redis
 

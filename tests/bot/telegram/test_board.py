@@ -1,7 +1,5 @@
 """In a group, the board answers typed guesses and stays at the end of the chat."""
 
-from __future__ import annotations
-
 import time
 from functools import partial
 from itertools import permutations

@@ -1,7 +1,5 @@
 """The daily, from the button in a group to the result in the private chat."""
 
-from __future__ import annotations
-
 from itertools import permutations
 from urllib.parse import parse_qs, urlsplit
 

@@ -1,7 +1,5 @@
 """Shared messages use the chat's language. Personal ones use the player's."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

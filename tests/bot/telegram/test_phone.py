@@ -1,7 +1,5 @@
 """The simulated chat has the sizes that we measured in Telegram Web, and the board fits in it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from itertools import product

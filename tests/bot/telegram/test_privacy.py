@@ -1,7 +1,5 @@
 """What is left of a player after /deleteme."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

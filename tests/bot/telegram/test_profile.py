@@ -1,7 +1,5 @@
 """The bot's command menus and descriptions."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Rate limits and priorities of Bot API calls."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A round's first board and its end reach the chat, and its messages affect no other round."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

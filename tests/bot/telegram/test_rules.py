@@ -3,8 +3,6 @@
 To test a new rule, add a situation and its rows to ``RULES``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable

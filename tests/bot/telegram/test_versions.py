@@ -1,7 +1,5 @@
 """Behaviour with the newest Bot API and with older servers."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Boards in all stages of a round, and the width that they must fit."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import replace

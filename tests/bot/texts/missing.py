@@ -1,7 +1,5 @@
 """Lists the sentences that each language still lacks: ``make translations``."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

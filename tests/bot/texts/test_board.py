@@ -1,7 +1,5 @@
 """What a board lists, and in which order."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from itertools import product

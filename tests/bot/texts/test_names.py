@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from bot.texts.names import clean_name, cut_to_width, name_html

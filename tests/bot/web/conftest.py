@@ -1,7 +1,5 @@
 """The web tests share one event loop because they share a browser."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator
 

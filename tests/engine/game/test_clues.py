@@ -1,7 +1,5 @@
 """Marks and ruled-out emoji in a round. Letters stand for emoji codes."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from itertools import permutations

@@ -1,7 +1,5 @@
 """The daily's marks, and how hard they make it."""
 
-from __future__ import annotations
-
 import random
 from itertools import product
 from statistics import median

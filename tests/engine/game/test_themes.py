@@ -1,7 +1,5 @@
 """Theme emoji must render on every client and parse unambiguously."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import emoji

@@ -1,7 +1,5 @@
 """``lanes``: the queue ``cm`` on an empty server, with limits that no test reaches by chance."""
 
-from __future__ import annotations
-
 import pytest
 from redis.asyncio import Redis
 

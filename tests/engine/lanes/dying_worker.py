@@ -1,7 +1,5 @@
 """A worker process that records its jobs until it is killed. Its argument is a Redis URL."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

@@ -3,8 +3,6 @@
 The caller passes in the server's time and its random retry times.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Builds branded IDs from small numbers."""
 
-from __future__ import annotations
-
 from engine.ids import JOB, PLAYER, ROOM, encode
 
 

@@ -3,8 +3,6 @@
 ``python -m tests.engine.lanes.soak --steps 100000 --seed 7``
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import random

@@ -1,7 +1,5 @@
 """Takes an atomic snapshot of a queue and checks its invariants."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any

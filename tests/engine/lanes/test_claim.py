@@ -1,7 +1,5 @@
 """Claims and leases beyond `test_model`: their cost, and keys that were changed by hand."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable

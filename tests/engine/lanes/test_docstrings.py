@@ -1,7 +1,5 @@
 """The examples in the docstrings of `Lanes` and `Worker` are true."""
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import inspect

@@ -1,7 +1,5 @@
 """Round-robin order between groups, and between the lanes of a group."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable

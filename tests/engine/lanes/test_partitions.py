@@ -1,7 +1,5 @@
 """Groups spread over several queues."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

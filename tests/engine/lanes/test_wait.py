@@ -1,7 +1,5 @@
 """Blocking waits: wake-ups, broken connections and cancellation."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

@@ -1,7 +1,5 @@
 """Deletes a player's data, as ``/deleteme`` does."""
 
-from __future__ import annotations
-
 import asyncio
 
 from engine.game.messages import DeletionOffer, Refusal

@@ -1,7 +1,5 @@
 """Operators see what waits in each room, how old it is, and why."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

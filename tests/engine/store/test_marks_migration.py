@@ -1,7 +1,5 @@
 """The upgrade from hints to marks."""
 
-from __future__ import annotations
-
 from alembic import command
 from sqlalchemy import text
 

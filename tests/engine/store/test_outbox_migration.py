@@ -1,7 +1,5 @@
 """The upgrade of messages that version 0.1 has not sent yet."""
 
-from __future__ import annotations
-
 import json
 
 from alembic import command

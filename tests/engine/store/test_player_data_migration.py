@@ -1,7 +1,5 @@
 """The upgrade of the languages and wins of version 0.1."""
 
-from __future__ import annotations
-
 from alembic import command
 from sqlalchemy import text
 

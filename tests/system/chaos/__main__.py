@@ -6,8 +6,6 @@ After a sequence of /pause and /resume, each room must obey the last command of 
 Otherwise the exit code is 1.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import secrets

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from tests.system.chaos.__main__ import run
 
 

@@ -1,7 +1,5 @@
 """Reads the Grafana dashboard in ``deploy/``, and runs Prometheus's ``promtool``."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

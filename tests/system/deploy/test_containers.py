@@ -1,7 +1,5 @@
 """The Compose file, image, example settings and settings reference match the code."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

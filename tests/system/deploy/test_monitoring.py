@@ -1,7 +1,5 @@
 """Alerts fire when they should, and name a remedy. Prometheus can run the dashboard's queries."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

@@ -4,8 +4,6 @@ After each fault, SQL, Redis and the chats must look as they do without it. Othe
 is 1.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import gc

@@ -1,7 +1,5 @@
 """The actions of the game, played through Telegram and HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable

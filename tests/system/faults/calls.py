@@ -4,8 +4,6 @@ The hooks are in redis-py and SQLAlchemy, and the stack tells where a call comes
 in the product is found without a change here.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import re

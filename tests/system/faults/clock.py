@@ -4,8 +4,6 @@ So a back-off or a lease costs no real time, and a busy machine causes no timeou
 of Trio's ``MockClock``: https://trio.readthedocs.io/en/stable/reference-testing.html
 """
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 import time

@@ -1,7 +1,5 @@
 """Plays an action without a fault, and then once with each fault."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -1,7 +1,5 @@
 """A running bot with its workers, on which actions are played one after another."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 from collections.abc import AsyncIterator, Awaitable

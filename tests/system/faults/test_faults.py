@@ -1,7 +1,5 @@
 """A sample of the faults that ``make chaos`` tries. pytest-randomly's seed chooses it."""
 
-from __future__ import annotations
-
 import random
 from typing import Final
 

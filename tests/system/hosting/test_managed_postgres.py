@@ -1,7 +1,5 @@
 """PostgreSQL as providers offer it: their URLs, TLS, a pooler and no superuser."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from urllib.parse import quote

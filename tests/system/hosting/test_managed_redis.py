@@ -1,7 +1,5 @@
 """Valkey as providers offer it: TLS, ACL users, renamed commands and a short INFO."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Platforms such as Heroku and Render: PORT, a disk that is discarded, and overlapping deploys."""
 
-from __future__ import annotations
-
 import httpx
 import pytest
 from pydantic import SecretStr

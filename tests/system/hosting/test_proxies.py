@@ -1,7 +1,5 @@
 """Reverse proxies in front of the bot, and outbound proxies between the bot and Telegram."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A Bot API client for the fake Telegram."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from telegram import Bot

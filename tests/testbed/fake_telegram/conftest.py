@@ -1,7 +1,5 @@
 """Fixtures: a fake Telegram without rate limits, a room, and a Bot API client."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

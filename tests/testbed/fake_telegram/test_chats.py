@@ -1,7 +1,5 @@
 """The fake's chats, validation and rate limits."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Any

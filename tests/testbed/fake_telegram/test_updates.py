@@ -1,7 +1,5 @@
 """How updates reach the bot: by polling, or as posts to its webhook."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter

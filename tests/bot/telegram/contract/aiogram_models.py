@@ -4,8 +4,6 @@ It reads JSON lines such as ``{"call": {...}}`` or ``{"update": {...}}``, and pr
 mismatches for each. Importing aiogram takes five seconds, so this runs as a process of its own.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from functools import cache

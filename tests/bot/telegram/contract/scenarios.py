@@ -4,8 +4,6 @@ Each scenario injects its case's fault, and returns a function that counts an ef
 running bot. The calls of a starting process name no chat, so each gets a Telegram of its own.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Finds the Bot API methods that the product uses, by reading its source code."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

@@ -3,8 +3,6 @@
 Cases run concurrently, so that they wait for their retries together.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -1,7 +1,5 @@
 """The traffic of a game that uses every feature matches aiogram's models of the Bot API."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """A full Redis takes no new work, but nothing that already waits gets stuck."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """One installation receives a bot's updates, however many are started with its token."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator

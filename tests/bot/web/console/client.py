@@ -1,7 +1,5 @@
 """Serves the console for tests and screenshots."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator

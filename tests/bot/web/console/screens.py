@@ -3,8 +3,6 @@
 The real `codemojex up` runs against the simulated Telegram, in which one chat floods.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import tempfile

@@ -1,7 +1,5 @@
 """Checks a page's accessibility with axe-core."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from axe_playwright_python.async_playwright import Axe  # type: ignore[import-untyped]

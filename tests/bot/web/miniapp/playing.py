@@ -1,7 +1,5 @@
 """Prepares the rounds, guesses and dailies that the Mini App shows in a test."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

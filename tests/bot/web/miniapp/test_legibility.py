@@ -1,7 +1,5 @@
 """Every emoji of every theme can be seen on every mark."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from itertools import chain
 from typing import Final

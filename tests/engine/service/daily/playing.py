@@ -1,7 +1,5 @@
 """Plays dailies on chosen dates."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import date, datetime, time, timedelta
 from zoneinfo import ZoneInfo

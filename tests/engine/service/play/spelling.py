@@ -1,7 +1,5 @@
 """Plays guesses that are spelled in letters, whatever the round's code is."""
 
-from __future__ import annotations
-
 from engine.game.model import Account
 from testbed.room import ANA, Room, score_all
 

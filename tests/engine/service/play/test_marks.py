@@ -1,7 +1,5 @@
 """How scoring stores marks and ruled-out emoji, and where they are shown."""
 
-from __future__ import annotations
-
 import pytest
 
 from bot.texts.render import Renderer

@@ -1,7 +1,5 @@
 """Guesses are timed separately for quiet rooms and for rooms with a backlog."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from bot.runtime.startup import open_services

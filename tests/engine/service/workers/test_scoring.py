@@ -1,7 +1,5 @@
 """What scoring tells the chat, the player who pressed a button, and the Mini App."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from engine.game.messages import BoardUpdate, GuessResult, Leaderboard, RoundOver, Winner
