@@ -1,35 +1,31 @@
-"""Memory and disk space of a guess, a round and an open Mini App. Used by docs/scaling.md.
+"""Memory and disk space of a guess and a round. Used by docs/scaling.md.
 
 Groups of four play a ``normal`` round: first with ``codemojex up`` on SQLite, then with a bot and
 a worker on PostgreSQL.
 """
 
+import asyncio
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Final
 
 import uvloop
 from redis.asyncio import Redis
 from sqlalchemy import column, text
 
-from benchmarks.crowd import (
-    PLAYERS_PER_GROUP,
-    Action,
-    MiniApps,
-    act_in_turn,
-    open_crowd,
-    wait_for_rows,
-)
+from benchmarks.crowd import PLAYERS_PER_GROUP, Action, act_in_turn, wait_for_rows
 from benchmarks.figure import Figure
 from benchmarks.processes import PROCESSES, find_pids, open_installation, read_resident_bytes
-from bot.web.server import raise_file_limit
+from bot.runtime.startup import open_services
+from bot.settings import load_settings
 from engine.service.core.context import Services
 from engine.store.tables import guesses, outbox
 from testbed.fake_telegram import FakeTelegram
-from testbed.installation import Installation
-from testbed.player import Player
+from testbed.installation import Installation, choose_webhook_settings
+from testbed.player import Player, open_rounds
 
 _GUESSES_PER_STEP: Final = 5
-"""Guesses per player for each input method: Mini App, buttons and typing."""
+"""Guesses per player for each input method: buttons and typing."""
 _POSTGRESQL_BYTES: Final = "SELECT pg_total_relation_size(CAST(:name AS text))"
 _SQLITE_BYTES: Final = """
     SELECT sum(pgsize) AS size FROM dbstat JOIN sqlite_schema USING (name) WHERE tbl_name = :name
@@ -37,20 +33,28 @@ _SQLITE_BYTES: Final = """
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
-    raise_file_limit()
     for database in PROCESSES:
         with open_installation(database) as installation:
             yield from uvloop.run(_play(installation, database, groups=25 if is_quick else 200))
 
 
 async def _play(installation: Installation, database: str, groups: int) -> list[Figure]:
-    names = PROCESSES[database]
-    async with open_crowd(installation, names, groups) as crowd:
-        run = _Run(installation, crowd.services, crowd.telegram, database)
-        await run.play_in_miniapps(crowd.players, crowd.miniapps, names[0])
-        await run.play_in_chats(crowd.players)
-        await run.crack_codes(crowd.players[:groups])
+    settings = choose_webhook_settings()
+    urls = (installation.valkey.url, installation.database_url)
+    async with (
+        FakeTelegram(is_unlimited=True) as telegram,
+        open_services(load_settings(), *urls, is_migrating=True) as services,
+    ):
+        await asyncio.to_thread(installation.configure, telegram.url, telegram.token, **settings)
+        for name in PROCESSES[database]:
+            await installation.start(name)
+        owners = await open_rounds(telegram, services.database, groups)
+        players = [replace(it, user=telegram.user("Player")) for it in owners * PLAYERS_PER_GROUP]
+        run = _Run(installation, services, telegram, database)
+        await run.play_in_chats(players)
+        await run.crack_codes(players[:groups])
         await run.measure_sizes()
+        await asyncio.to_thread(installation.stop)
     return run.figures
 
 
@@ -68,16 +72,6 @@ class _Run:
         self._title = title
         self._pids = find_pids(installation)
         self._guesses = 0
-
-    async def play_in_miniapps(
-        self, players: Sequence[Player], miniapps: MiniApps, bot: str
-    ) -> None:
-        before = read_resident_bytes(self._pids[bot])
-        await act_in_turn(players, miniapps.open)
-        await self._guess(players, miniapps.guess)
-        grown = read_resident_bytes(self._pids[bot]) - before
-        self._add_figure(f"open Mini App, memory of {bot}", grown / len(players), "bytes")
-        await miniapps.close()
 
     async def play_in_chats(self, players: Sequence[Player]) -> None:
         await self._guess(players, Player.tap_guess)
