@@ -14,6 +14,7 @@ from redis.crc import key_slot
 from bot.runtime.valkey import EmbeddedValkey
 from testbed.ports import reserve_port
 
+_PRIMARIES: Final = 3
 _SLOTS: Final = 16_384
 _READY_S: Final = 30
 _OPTIONS: Final = {
@@ -30,8 +31,7 @@ _OPTIONS: Final = {
 class Cluster:
     """A context manager for a cluster with ``replicas`` per primary. Ports identify nodes."""
 
-    def __init__(self, data_dir: Path, replicas: int = 0, primaries: int = 3) -> None:
-        self._primaries = primaries
+    def __init__(self, data_dir: Path, replicas: int = 0) -> None:
         self._data_dir = data_dir
         self._replicas = replicas
         self._stack = contextlib.ExitStack()
@@ -43,7 +43,7 @@ class Cluster:
 
     def __enter__(self) -> Self:
         with contextlib.ExitStack() as stack:
-            for _ in range(self._primaries * (1 + self._replicas)):
+            for _ in range(_PRIMARIES * (1 + self._replicas)):
                 self._start_node(stack)
             self._wait_for_all(self._knows_all_nodes)
             self._assign_replicas()
@@ -107,17 +107,17 @@ class Cluster:
         self._nodes[port] = stack.enter_context(node)
         self.execute(port, "CONFIG", "SET", "shutdown-on-sigterm", "now force")
         self.execute(port, "CLUSTER", "SET-CONFIG-EPOCH", number + 1)
-        if number < self._primaries:
-            first = number * _SLOTS // self._primaries
-            last = (number + 1) * _SLOTS // self._primaries - 1
+        if number < _PRIMARIES:
+            first = number * _SLOTS // _PRIMARIES
+            last = (number + 1) * _SLOTS // _PRIMARIES - 1
             self.execute(port, "CLUSTER", "ADDSLOTSRANGE", first, last)
         for other in earlier:
             self.execute(other, "CLUSTER", "MEET", "127.0.0.1", port, bus_port)
 
     def _assign_replicas(self) -> None:
         ports = list(self._nodes)
-        for number, replica in enumerate(ports[self._primaries :]):
-            primary_id = self.execute(ports[number % self._primaries], "CLUSTER", "MYID")
+        for number, replica in enumerate(ports[_PRIMARIES:]):
+            primary_id = self.execute(ports[number % _PRIMARIES], "CLUSTER", "MYID")
             self.execute(replica, "CLUSTER", "REPLICATE", primary_id)
 
     def _knows_all_nodes(self, port: int) -> bool:
@@ -129,7 +129,7 @@ class Cluster:
             return False
         if self.execute(port, "INFO").get("master_link_status") == "down":
             return False
-        return str(self.execute(port, "CLUSTER", "NODES")).count("master") == self._primaries
+        return str(self.execute(port, "CLUSTER", "NODES")).count("master") == _PRIMARIES
 
     def _wait_for_all(self, is_ready: Callable[[int], bool]) -> None:
         deadline_s = time.monotonic() + _READY_S
