@@ -202,10 +202,11 @@ async def test_reveal_drops_earlier_scores_but_not_the_answer_to_a_late_guess(
     round_id = (await read_round(bot, group)).id
     guess = ScoredGuess(("🍎", "🍌", "🍇", "🍒"), 200, "Mira", PlayerId(ids.brand(ids.PLAYER, 1)))
     scored = GuessResult(guess, "scored", round=round_id)
+    repeated = GuessResult(guess, "again", round=round_id)
     late = GuessResult(replace(guess, name="Olga"), "late", round=round_id)
     reveal = await end_without_reveal(services, bot, group)
     async with hold_messages(group.telegram, redis):
-        await send_late(services, bot, group, scored, late, reveal)
+        await send_late(services, bot, group, scored, repeated, late, reveal)
     answer = await group.wait_for("a moment too late")
     assert "Olga" in answer.text
     assert not any("Mira" in sent.text for sent in group.sent)
