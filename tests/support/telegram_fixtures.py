@@ -1,6 +1,5 @@
 """A pytest plugin: the fake Telegram, a group with Ana and Ben, and a bot to run there."""
 
-import asyncio
 import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -16,6 +15,7 @@ from bot.settings import Settings
 from bot.texts.translations import ENGLISH, TRANSLATIONS
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from tests.bot.running import RunBot, make_settings
+from tests.support.tasks import running
 
 
 @pytest.fixture
@@ -58,14 +58,8 @@ def run_bot(
     async def run(**changes: Any) -> AsyncIterator[Settings]:
         database = {"database_url": SecretStr(migrated_database_url)}
         settings = make_settings(telegram, **database | changes)
-        stop = asyncio.Event()
-        running = asyncio.create_task(
-            serve_telegram(settings, redis_url, stop, is_bot=True, is_worker=True)
-        )
-        try:
+        serve = partial(serve_telegram, settings, redis_url, is_bot=True, is_worker=True)
+        async with running(serve):
             yield settings
-        finally:
-            stop.set()
-            await running
 
     return run

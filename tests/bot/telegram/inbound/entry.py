@@ -1,8 +1,7 @@
 """Builds updates, and passes them through the inbox and its worker."""
 
-import asyncio
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
 from bot.telegram.api import Json, open_bot
 from bot.telegram.inbound.allow_list import reduce_update
@@ -13,6 +12,7 @@ from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.room import Room
 from testbed.waiting import TIMEOUT_S, wait_until
 from tests.bot.running import build_inbox, make_settings
+from tests.support.tasks import running
 
 
 def build_updates(chat: Chat, user: User, text: str, count: int = 1) -> list[Json]:
@@ -48,15 +48,8 @@ async def open_inbox(services: Services, telegram: FakeTelegram) -> AsyncIterato
             await services.background.cancel()  # toasts and lookups use the client
 
 
-@asynccontextmanager
-async def handling(inbox: Inbox) -> AsyncIterator[None]:
-    stop = asyncio.Event()
-    running = asyncio.create_task(inbox.worker.run(stop))
-    try:
-        yield
-    finally:
-        stop.set()
-        await running
+def handling(inbox: Inbox) -> AbstractAsyncContextManager[None]:
+    return running(inbox.worker.run)
 
 
 async def handle_all(services: Services, inbox: Inbox, timeout_ms: int = TIMEOUT_S * 1_000) -> None:

@@ -4,6 +4,7 @@ import asyncio
 import re
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
+from functools import partial
 from pathlib import Path
 from subprocess import Popen
 from typing import Any
@@ -28,6 +29,7 @@ from tests.bot.running import (
     choose_public_address,
     make_settings,
 )
+from tests.support.tasks import running
 
 
 @pytest.fixture(autouse=True)
@@ -140,13 +142,8 @@ async def test_worker_leaves_the_settings_of_a_foreign_bot_alone(
     await other_program.set_webhook("http://127.0.0.1:1/")
     database_url = SecretStr(migrated_database_url)
     settings = make_settings(telegram, database_url=database_url, read_groups=False)
-    stop = asyncio.Event()
-    serving = asyncio.create_task(
-        serve_telegram(settings, redis_url, stop, is_bot=False, is_worker=True)
-    )
-    await wait_until(lambda: "is ready" in capsys.readouterr().out, "the worker has started")
-    stop.set()
-    await serving
+    async with running(partial(serve_telegram, settings, redis_url, is_bot=False, is_worker=True)):
+        await wait_until(lambda: "is ready" in capsys.readouterr().out, "the worker has started")
     assert telegram.reads_all
 
 

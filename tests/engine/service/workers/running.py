@@ -1,20 +1,12 @@
 """Runs the workers of a process beside a test."""
 
-import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager
 
 from engine.service.core.context import Services
 from engine.service.workers.pool import WorkerPool
 from testbed.room import SilentMessenger
+from tests.support.tasks import running
 
 
-@asynccontextmanager
-async def working(services: Services) -> AsyncIterator[None]:
-    stop = asyncio.Event()
-    running = asyncio.create_task(WorkerPool(services, SilentMessenger()).run(stop))
-    try:
-        yield
-    finally:
-        stop.set()
-        await running
+def working(services: Services) -> AbstractAsyncContextManager[None]:
+    return running(WorkerPool(services, SilentMessenger()).run)
