@@ -1,4 +1,4 @@
-"""What a guess costs: SQL statements, Redis calls, CPU time and memory.
+"""What a guess costs: SQL statements, Redis calls and CPU time.
 
 To compare with another commit, check it out, run ``make tools`` there, and name its folder in
 ``CODEMOJEX_BASELINE``. Each version gets its own bot, worker and servers, and their runs alternate.
@@ -21,7 +21,7 @@ from sqlalchemy import func, select, text
 
 from benchmarks.crowd import Action, act_in_turn, wait_for_rows
 from benchmarks.figure import Figure, compare
-from benchmarks.processes import find_pids, open_installation, read_cpu_s, read_resident_bytes
+from benchmarks.processes import find_pids, open_installation, read_cpu_s
 from engine.ids import MESSAGE
 from engine.lanes import Lanes
 from engine.store.database import Database
@@ -77,7 +77,6 @@ async def _play(installations: Sequence[Installation], *, is_quick: bool) -> lis
                 await step(version)
         for version in versions:
             await version.count_calls()
-        await versions[0].measure_memory(users=1_000 if is_quick else 100_000)
     return versions
 
 
@@ -154,20 +153,6 @@ class _Version:
             self._guesses += 2
         await self._set_log_statement("none")
 
-    async def measure_memory(self, users: int) -> None:
-        owners = await open_rounds(self._telegram, self._database, 100)
-        before_mb = self._read_memory_mb()
-        for _ in range(users // 1_000):
-            players = []
-            for number in range(1_000):
-                user = self._telegram.user(f"Visitor {self._guesses + number}")
-                players.append(replace(owners[number % len(owners)], user=user))
-            await self._guess_together(players, Player.type_guess)
-        for name, after_mb in self._read_memory_mb().items():
-            self.samples[_Metric(f"memory of the {name}", "MB", "200")].append(before_mb[name])
-            growth = _Metric(f"growth of the {name} after {users:,} users", "MB", "20")
-            self.samples[growth].append(after_mb - before_mb[name])
-
     async def _guess_one_by_one(self, players: Sequence[Player], guess: Action) -> None:
         for player in players:
             await _wait_for_answer(player.chat, guess(player))
@@ -212,10 +197,6 @@ class _Version:
         async with self._database.autocommit() as sql:
             await sql.execute(text(f"ALTER SYSTEM SET log_statement = '{value}'"))
             await sql.execute(select(func.pg_reload_conf()))
-
-    def _read_memory_mb(self) -> dict[str, float]:
-        processes = self._installation.processes
-        return {name: read_resident_bytes(each.pid) / 1e6 for name, each in processes.items()}
 
 
 async def _wait_for_answer(chat: Chat, request: Awaitable[object]) -> None:
