@@ -37,7 +37,7 @@ _PRESS_INTERVAL_S: Final = 0.25
 _STEADY_RATE: Final = 250
 _CALIBRATION_RATE: Final = 2_000
 _OVERLOAD: Final = 1.5
-"""The flood offers this many times what the plain bot answers at ``_CALIBRATION_RATE``."""
+"""The flood offers this many times what the faster bot answers at ``_CALIBRATION_RATE``."""
 _WARM_UP_S: Final = 3
 _STEADY_S: Final = 12
 _FLOOD_S: Final = 6
@@ -59,7 +59,8 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
     bots: dict[str, RunBot] = {_OURS: ours, _PLAIN: run_plain_bot}
     if baseline_python := find_baseline_python():
         bots[_BASELINE] = partial(run_up, baseline_python, "SQLite")
-    flood_rate = _OVERLOAD * uvloop.run(_play(run_plain_bot, _CALIBRATION_RATE)).presses_per_s
+    trials = [uvloop.run(_play(bots[name], _CALIBRATION_RATE)) for name in (_OURS, _PLAIN)]
+    flood_rate = _OVERLOAD * max(trial.presses_per_s for trial in trials)
     yield Figure("presses offered in the flood", flood_rate, "/s")
     presses_per_s = defaultdict(list)
     quiet_ms = defaultdict(list)

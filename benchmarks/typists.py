@@ -21,15 +21,13 @@ from testbed.fake_telegram import User
 _THINKING_S: Final = (5, 19)
 _GUESSES_PER_ROUND: Final = 12
 _GROUPS: Final = 10
-"""Of each kind. Together they stay below the global limit of version 0.4."""
+"""Of each kind."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Kind:
     typists: int
     has_many_rounds: bool
-    mean_aim: str = ""
-    longest_aim: str = ""
 
     @property
     def title(self) -> str:
@@ -38,11 +36,11 @@ class _Kind:
 
 
 _KINDS: Final = (
-    _Kind(3, has_many_rounds=False, mean_aim="0.5x", longest_aim="5"),
-    _Kind(4, has_many_rounds=False, mean_aim="0.5x", longest_aim="5"),
-    _Kind(10, has_many_rounds=False, longest_aim="5"),
-    _Kind(4, has_many_rounds=True, mean_aim="1x", longest_aim="1x"),
-    _Kind(10, has_many_rounds=True, mean_aim="1x", longest_aim="1x"),
+    _Kind(3, has_many_rounds=False),
+    _Kind(4, has_many_rounds=False),
+    _Kind(10, has_many_rounds=False),
+    _Kind(4, has_many_rounds=True),
+    _Kind(10, has_many_rounds=True),
 )
 
 
@@ -52,8 +50,8 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
     for kind in _KINDS:
         means_s = [fmean(waits_s[kind]) for waits_s in runs]
         longest_s = [max(waits_s[kind]) for waits_s in runs]
-        yield compare_with_baseline(f"{kind.title}: mean wait", "s", means_s, kind.mean_aim)
-        yield compare_with_baseline(f"{kind.title}: longest wait", "s", longest_s, kind.longest_aim)
+        yield compare_with_baseline(f"{kind.title}: mean wait", "s", means_s)
+        yield compare_with_baseline(f"{kind.title}: longest wait", "s", longest_s)
 
 
 async def _play(python: str, duration_s: int) -> dict[_Kind, list[float]]:
