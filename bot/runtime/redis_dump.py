@@ -33,10 +33,11 @@ def save_keys(url: str, file: Path) -> None:
         with file.open("w") as lines:
             for key in redis.scan_iter(count=_BATCH_SIZE):
                 if not key.startswith(redis_keys.BLOCKING_PREFIXES):
-                    lines.writelines(f"{json.dumps(each)}\n" for each in _dump_key(redis, key))
+                    lines.writelines(f"{json.dumps(each)}\n" for each in dump_key(redis, key))
 
 
-def _dump_key(redis: Any, key: str) -> Iterator[list[Any]]:
+def dump_key(redis: Any, key: str) -> Iterator[list[Any]]:
+    """Yield the commands that recreate a key. The client must be synchronous, and decode."""
     expires_ms = redis.pexpiretime(key)  # read it first, because the key may expire meanwhile
     yield ["UNLINK", key]  # SCAN may return a key twice
     verb, entries = _read_entries(redis, key)

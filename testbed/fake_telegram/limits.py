@@ -52,7 +52,7 @@ class RateLimits:
         self.global_rate = 30
         self.holds_slow_mode = False
         self._problems = problems
-        self._is_unlimited = is_unlimited
+        self.is_unlimited = is_unlimited
         self._calls: defaultdict[int, deque[int]] = defaultdict(deque)
         self._global_calls = deque[int](maxlen=1_000)
         self._banned_until_ms = 0
@@ -76,7 +76,7 @@ class RateLimits:
             await self._count_globally(chat)
         if not is_edit:
             await self._count_in_slow_mode(chat)
-        if not self._is_unlimited:
+        if not self.is_unlimited:
             self._count_in_chat(chat)
 
     def _check_earlier_429(self, chat: Chat) -> None:

@@ -15,7 +15,7 @@ from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, Fault, Messa
 from testbed.rounds import live_boards, read_round, start_round, tap
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot, wait_until_idle
-from tests.bot.telegram.guessing import hold_messages, wait_for_scored
+from tests.bot.telegram.guessing import hold_messages
 
 pytestmark = pytest.mark.usefixtures("large_burst")
 
@@ -64,12 +64,12 @@ async def test_board_is_edited_below_one_guess_and_moves_silently_below_more(
 
 
 async def test_score_stays_on_the_board_during_the_next_two_guesses(
-    bot: Settings, group: Chat, ana: User, ben: User
+    bot: Settings, redis: Redis, group: Chat, ana: User, ben: User
 ) -> None:
     wrong = await open_round(bot, group)
     for guess in wrong[:8]:
         await group.send(ana, guess)
-    await wait_for_scored(bot, 8)
+    await wait_until_idle(group.telegram, redis)
     bad_guess = wrong[-1]
     await type_guess(group, ben, bad_guess)
     for guess in wrong[8:10]:

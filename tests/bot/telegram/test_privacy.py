@@ -1,12 +1,12 @@
 """What is left of a player after /deleteme."""
 
 import asyncio
-from typing import Any
 
 import pytest
-from redis.asyncio import Redis
+from redis import Redis
 from sqlalchemy import select
 
+from bot.runtime.redis_dump import dump_key
 from engine.service.workers import maintenance
 from engine.store import players
 from engine.store.database import Database
@@ -24,7 +24,7 @@ pytestmark = on_postgres
 async def test_deleted_player_leaves_no_trace_in_sql_or_redis(
     telegram: FakeTelegram,
     run_bot: RunBot,
-    redis: Redis,
+    redis_url: str,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(maintenance, "GRACE_MS", 0)
@@ -53,7 +53,7 @@ async def test_deleted_player_leaves_no_trace_in_sql_or_redis(
             async with database.reading() as sql:
                 player = await players.find(sql, zelda.id)
             traces = ("Zelda", str(zelda.id), str(player))
-            stored = await _dump(database, redis)
+            stored = await _dump(database, redis_url)
             assert all(text in stored for text in traces)
 
             await group.send(zelda, "/deleteme")
@@ -64,7 +64,7 @@ async def test_deleted_player_leaves_no_trace_in_sql_or_redis(
             assert "I've deleted your name" in await asyncio.wait_for(press.answer, TIMEOUT_S)
 
             async def is_forgotten() -> bool:
-                stored = await _dump(database, redis)
+                stored = await _dump(database, redis_url)
                 return not any(text in stored for text in traces)
 
             await wait_until(is_forgotten, "nothing names the player", poll_ms=100)
@@ -81,26 +81,13 @@ async def test_reading_groups_can_be_switched_off_later(
         await wait_until(lambda: not telegram.reads_all, "privacy mode is on")
 
 
-async def _dump(database: Database, redis: Redis) -> str:
+async def _dump(database: Database, redis_url: str) -> str:
     """Dump all SQL rows and Redis values, one per line."""
     lines = []
     async with database.reading() as sql:
         for table in metadata.sorted_tables:
             lines += [f"{table.name} {tuple(row)}" for row in await sql.execute(select(table))]
-    async for key in redis.scan_iter():
-        lines.append(f"{key.decode()} {await _read_key(redis, key)}")
+    with Redis.from_url(redis_url, decode_responses=True) as redis:
+        for key in redis.scan_iter():
+            lines += map(str, dump_key(redis, key))
     return "\n".join(lines)
-
-
-async def _read_key(redis: Redis, key: bytes) -> Any:
-    match await redis.type(key):
-        case b"string":
-            return await redis.get(key)
-        case b"hash":
-            return await redis.hgetall(key)
-        case b"set":
-            return await redis.smembers(key)
-        case b"list":
-            return await redis.lrange(key, 0, -1)
-        case b"zset":
-            return await redis.zrange(key, 0, -1)

@@ -19,7 +19,7 @@ from testbed.room import unsent
 from testbed.rounds import live_boards, read_round, start_round
 from testbed.waiting import wait_until
 from tests.bot.running import wait_until_idle
-from tests.bot.telegram.guessing import hold_messages, skip_resend_delay, wait_for_scored
+from tests.bot.telegram.guessing import hold_messages, skip_resend_delay
 
 pytestmark = pytest.mark.usefixtures("large_burst", "quick_deletions")
 
@@ -187,7 +187,7 @@ async def test_late_messages_leave_the_next_round_its_board_and_its_answers(
     await wait_until(lambda: len(live_boards(group)) == 1, "the first board is gone")
     async with hold_messages(group.telegram, redis):
         await group.send(ben, wrong)
-        await wait_for_scored(bot, 1)
+        await wait_until_idle(group.telegram, redis)
         await send_late(services, bot, group, reveal, ending)
     await group.wait_for("The round was stopped")
     board = await group.wait_for(f"{ben.first_name}\u2069")
@@ -258,7 +258,7 @@ async def test_guess_at_the_daily_stays_off_the_next_board(
     guess = "".join(daily.theme.emoji_of(daily.secret[::-1]))
     async with hold_messages(telegram, redis):
         await private.send(ana, guess)
-        await wait_for_scored(bot, 1)
+        await wait_until_idle(telegram, redis)
         await private.send(ana, "/newgame")
     board = await private.wait_for("I hid a code")
     assert "Round 2" in board.text

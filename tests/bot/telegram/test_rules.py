@@ -253,12 +253,6 @@ def list_cases() -> list[Any]:
 
 
 @pytest.fixture
-async def telegram() -> AsyncIterator[FakeTelegram]:
-    async with FakeTelegram(is_unlimited=True) as telegram:
-        yield telegram
-
-
-@pytest.fixture
 async def scene(
     telegram: FakeTelegram, run_bot: RunBot, redis: Redis, ana: User
 ) -> AsyncIterator[Scene]:
@@ -270,6 +264,7 @@ async def scene(
 
 
 @pytest.mark.parametrize("rule", list_cases())
+@pytest.mark.usefixtures("no_chat_limits")
 async def test_rule_holds_on_every_path(scene: Scene, rule: Rule) -> None:
     if rule.was_admin:
         scene.chat.members[scene.player.id] = Member(scene.player, "administrator")

@@ -12,9 +12,10 @@ from pathlib import Path
 from typing import Any, Final
 
 import sqlalchemy as sa
-from redis.asyncio import Redis
+from redis import Redis
 
 from bot.runtime.logs import configure_logs
+from bot.runtime.redis_dump import dump_key
 from bot.runtime.startup import open_services
 from bot.runtime.valkey import EmbeddedValkey
 from bot.settings import load_settings
@@ -79,19 +80,13 @@ async def _dump_sql(services: Services) -> dict[str, Any]:
         return {"revision": revision.scalar(), "rows": rows}
 
 
-async def _dump_key(redis: Any, key: str) -> list[list[object]]:
-    """Return the commands that restore a key, without its TTL."""
-    match await redis.type(key):
-        case "string":
-            return [["SET", key, await redis.get(key)]]
-        case "list":
-            return [["RPUSH", key, *await redis.lrange(key, 0, -1)]]
-        case "set":
-            return [["SADD", key, *await redis.smembers(key)]]
-        case "hash":
-            return [["HSET", key, field, value] async for field, value in redis.hscan_iter(key)]
-        case _:
-            return [["ZADD", key, score, member] async for member, score in redis.zscan_iter(key)]
+def _dump_redis(redis_url: str) -> list[list[object]]:
+    """Return the commands that restore all keys, without their TTLs."""
+    commands = []
+    with Redis.from_url(redis_url, decode_responses=True) as redis:
+        for key in sorted(redis.scan_iter()):
+            commands += [words for words in dump_key(redis, key) if words[0] != "PEXPIREAT"]
+    return commands
 
 
 async def _record(redis_url: str, database_url: str) -> dict[str, Any]:
@@ -100,10 +95,7 @@ async def _record(redis_url: str, database_url: str) -> dict[str, Any]:
         await _leave_messages_and_a_paused_guess(services)
         comments = await _leave_updates_and_a_draft(services)
         sql = await _dump_sql(services)
-    commands = []
-    async with Redis.from_url(redis_url, decode_responses=True) as redis:
-        for key in sorted([key async for key in redis.scan_iter()]):
-            commands += await _dump_key(redis, key)
+    commands = _dump_redis(redis_url)
     return {"version": version("codemojex"), "comments": comments, **sql, "redis": commands}
 
 

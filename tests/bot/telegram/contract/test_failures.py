@@ -8,7 +8,7 @@ import json
 import logging
 import re
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from typing import Any, Final
@@ -168,12 +168,6 @@ async def _wait_until_chat_works(chat: Chat, fault: Fault) -> None:
 
 
 @pytest.fixture
-async def telegram() -> AsyncIterator[FakeTelegram]:
-    async with FakeTelegram(is_unlimited=True) as telegram:
-        yield telegram
-
-
-@pytest.fixture
 def table(monkeypatch: pytest.MonkeyPatch) -> Table:
     """Shortens waits. Only calls that hang get a shorter timeout, so a slow machine is safe."""
     table = Table()
@@ -212,6 +206,7 @@ async def _run_rows(table: Table, shared: Shared, telegram: FakeTelegram) -> lis
 
 # SQLite syncs each commit, one at a time. On a busy disk the cases would time out.
 @on_postgres
+@pytest.mark.usefixtures("no_chat_limits")
 async def test_bot_recovers_from_each_failure_of_each_method(
     table: Table,
     telegram: FakeTelegram,

@@ -46,13 +46,6 @@ _WRONG_CALLS: Final = {
 
 
 @pytest.fixture
-async def telegram() -> AsyncIterator[FakeTelegram]:
-    async with FakeTelegram(is_unlimited=True) as telegram:
-        telegram.has_mini_app = True
-        yield telegram
-
-
-@pytest.fixture
 async def validator() -> AsyncIterator[asyncio.subprocess.Process]:
     """Starts before the game, so that it imports aiogram meanwhile."""
     process = await asyncio.create_subprocess_exec(
@@ -160,7 +153,7 @@ async def play(telegram: FakeTelegram, run_bot: RunBot, **changes: Any) -> None:
 
 
 @on_postgres
-@pytest.mark.usefixtures("quick_deletions")
+@pytest.mark.usefixtures("quick_deletions", "no_chat_limits")
 async def test_calls_results_and_updates_match_aiograms_models(
     validator: asyncio.subprocess.Process,
     telegram: FakeTelegram,
@@ -184,6 +177,7 @@ async def test_calls_results_and_updates_match_aiograms_models(
         update_kinds.update(update)
         records.append(json.dumps({"update": update}))
 
+    telegram.has_mini_app = True
     telegram.on_call = record_call
     telegram.updates.on_delivery = record_update
     await play(telegram, run_bot, **choose_public_address())
