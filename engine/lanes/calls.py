@@ -13,7 +13,7 @@ from engine.lanes.jobs import Job
 from engine.retries import log_outage
 
 CLEANUP_S: Final = 5
-"""How long a cancelled handler may run without a warning. A timeout then cancels it again."""
+"""How long a cancelled handler may run without a warning. A timed-out one is cancelled again."""
 
 
 @dataclass(eq=False, slots=True)
@@ -70,7 +70,7 @@ class HandlerCalls:
         if self.mistake:
             return self.mistake
         try:
-            # Only the result tells: a lambda or a decorator may wrap an async function.
+            # Check the result, because a lambda or a decorator may wrap an async function.
             result = self._handle(work)
             if not inspect.isawaitable(result):
                 self.mistake = TypeError(

@@ -144,7 +144,7 @@ class Leases:
                 renewed_at = time.monotonic()
                 await self._renew()
             finally:
-                # A reply can't tell: it also lacks the jobs that were settled meanwhile.
+                # Use the clock: the reply of `extend` also omits jobs that were settled meanwhile.
                 if self._has_had_jobs and time.monotonic() > valid_until:
                     log_outage("leases_lost", advice=_LOST_LEASES_ADVICE)
             self._has_had_jobs = bool(self._list_jobs())
