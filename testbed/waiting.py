@@ -6,8 +6,6 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, TypeVar, overload
 
-import psutil
-
 TIMEOUT_S: Final = 30
 """Long enough for a busy machine. Limits on speed belong in the benchmarks."""
 
@@ -57,10 +55,3 @@ async def wait_until(
             )
         backoff_ms = min(waited_ms / 10, _MAX_BACKOFF_MS)
         await asyncio.sleep(max(poll_ms, backoff_ms) / 1000)
-
-
-def is_running(pid: int) -> bool:
-    try:
-        return psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
-    except psutil.NoSuchProcess:
-        return False

@@ -13,7 +13,8 @@ from typing import Final
 import psutil
 from playwright.async_api import Page, ViewportSize
 
-from testbed.waiting import is_running, wait_until
+from testbed.waiting import wait_until
+from tests.support.cleanup import is_running
 
 ROOT: Final = Path(__file__).parents[2]
 LAPTOP: Final = ViewportSize(width=1_366, height=650)

@@ -67,3 +67,10 @@ def _kill_tree(root: psutil.Process) -> None:
         root.kill()
         for child in children:
             _kill_tree(child)
+
+
+def is_running(pid: int) -> bool:
+    try:
+        return psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
+        return False

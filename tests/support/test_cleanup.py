@@ -5,7 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from testbed.waiting import is_running, wait_until
+from testbed.waiting import wait_until
+from tests.support.cleanup import is_running
 
 FAILING_TEST = """
 import asyncio, contextlib, pathlib, subprocess, time, pytest

@@ -3,7 +3,8 @@ import os
 import sys
 from pathlib import Path
 
-from testbed.waiting import is_running, wait_until
+from testbed.waiting import wait_until
+from tests.support.cleanup import is_running
 
 OWNER = """
 import asyncio, pathlib

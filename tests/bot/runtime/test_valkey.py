@@ -20,7 +20,8 @@ from bot.errors import ProgramError
 from bot.runtime import valkey, valkey_guard
 from bot.runtime.startup import watch_server
 from bot.runtime.valkey import EmbeddedValkey, find_running_valkey, provide_server
-from testbed.waiting import TIMEOUT_S, is_running, wait_until
+from testbed.waiting import TIMEOUT_S, wait_until
+from tests.support.cleanup import is_running
 
 OWNER = """
 import sys
