@@ -93,7 +93,8 @@ def _restore_external(settings: Settings, file: Path) -> None:
     with _make_scratch_folder(file) as folder:
         with Console().status(f"Checking {file}"):
             backup = archive.unpack(file, folder)
-        asyncio.run(_move(settings, backup, redis_url, database_url))
+        with _explain_interruption():
+            asyncio.run(_move(settings, backup, redis_url, database_url))
     typer.echo("The counts match, and the game is restored. You can start the bot.")
 
 
@@ -148,23 +149,20 @@ async def _move(
         startup.open_redis(redis_url) as redis,
         startup.connect_database(database_url) as database,
     ):
-        with _explain_interruption():
-            async with move.open_target(database) as target:
-                mark = await redis.get(redis_keys.RESTORE)
-                if mark == backup.checksum.encode() and await target.has_rows():
-                    await check_installation(settings, database, redis)
-                    typer.echo("An earlier restore has copied and counted everything already.")
-                else:
-                    await _refuse_existing_game(settings, redis, target)
-                    await target.migrate()
-                    await write_even_if_full(redis, "SET", redis_keys.RESTORE, _COPYING)
-                    await redis_dump.delete_keys(redis)
-                    await redis_dump.load_keys(redis, backup.keys)
-                    await _prepare_game(settings, redis_url, backup)
-                    await _copy_rows(source, target)
-                    await _compare_counts(backup, source, redis, target)
-                    await _announce_commit(redis, backup)
-            await redis.delete(redis_keys.RESTORE)
+        async with move.open_target(database) as target:
+            mark = await redis.get(redis_keys.RESTORE)
+            if mark == backup.checksum.encode() and await target.has_rows():
+                await check_installation(settings, database, redis)
+                typer.echo("An earlier restore has copied and counted everything already.")
+            else:
+                await _refuse_existing_game(settings, redis, target)
+                await target.migrate()
+                await _replace_keys(redis, backup.keys)
+                await _prepare_game(settings, redis_url, backup)
+                await _copy_rows(source, target)
+                await _compare_counts(backup, source, redis, target)
+                await _announce_commit(redis, backup)
+        await redis.delete(redis_keys.RESTORE)
 
 
 async def _refuse_existing_game(
@@ -185,6 +183,13 @@ async def _refuse_existing_game(
             "REDIS_URL",
             2,
         )
+
+
+async def _replace_keys(redis: RedisClient, keys: Path) -> None:
+    """Mark Redis as unfinished, and replace any keys that an interrupted restore has left."""
+    await write_even_if_full(redis, "SET", redis_keys.RESTORE, _COPYING)
+    await redis_dump.delete_keys(redis)
+    await redis_dump.load_keys(redis, keys)
 
 
 async def _copy_rows(source: Database, target: move.Target) -> None:

@@ -19,7 +19,7 @@ CLEANUP_S: Final = 5
 @dataclass(eq=False, slots=True)
 class _Call:
     task: asyncio.Task[object]
-    deadline: float
+    deadline_s: float
     is_timed_out: bool = False
 
 
@@ -87,15 +87,15 @@ class HandlerCalls:
 
     async def cancel_overdue_forever(self) -> None:
         while True:
-            now = time.monotonic()
-            overdue = [call for call in self._running if call.deadline <= now]
+            now_s = time.monotonic()
+            overdue = [call for call in self._running if call.deadline_s <= now_s]
             for call in overdue:
                 if call.is_timed_out:
                     warn_of_ignored_cancellation()
                 call.is_timed_out = True
-                call.deadline = now + CLEANUP_S
+                call.deadline_s = now_s + CLEANUP_S
                 call.task.cancel()
-            waits_s = [call.deadline - now for call in self._running]
+            waits_s = [call.deadline_s - now_s for call in self._running]
             await asyncio.sleep(min([CLEANUP_S, self._timeout_s, *waits_s]))
 
 
