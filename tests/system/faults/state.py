@@ -14,8 +14,8 @@ from tests.system.faults.stage import Stage
 _VARYING_COLUMN: Final = re.compile(r".*(_ms|seq|_hash|thread)|source")
 _SCRATCH_KEYS: Final = (b":wake", b":held", b":tried")
 """They wake a worker, list holds that may have ended, and test whether Redis is writable."""
-_ODD_SCORE: Final = re.compile(r"<.*> saw '\\u200e.* \d+% \S+(, best so far)?'")
-"""A board that is drawn during scoring lacks the crown. A late one makes an answer stand alone."""
+_OWN_ANSWER: Final = re.compile(r"<.*> saw .*, best so far'")
+"""If a board is late, an answer that it would have carried gets a message of its own."""
 _BRANDED_ID: Final = re.compile(r"\b([A-Z]{3})[0-9A-Za-z]{11}\b")
 _LONG_NUMBER: Final = re.compile(r"-?\d{8,}")
 _TIME: Final = re.compile(r"\d+:\d\d|(\s?\d+\s(h|min|s|hours?|minutes?|seconds?)\b)+")
@@ -32,7 +32,7 @@ class State:
         """Compare this with the state after a play without a fault. A toast may be missing."""
         differences = [f"missing: {line}" for line in (clean.lines - self.lines).elements()]
         surplus = (self.lines - clean.lines).elements()
-        differences += [f"surplus: {line}" for line in surplus if not _ODD_SCORE.fullmatch(line)]
+        differences += [f"surplus: {line}" for line in surplus if not _OWN_ANSWER.fullmatch(line)]
         for toast, expected in zip(self.toasts, clean.toasts, strict=True):
             if toast not in {"", expected}:
                 differences.append(f"the toast {toast!r} instead of {expected!r}")
@@ -114,7 +114,7 @@ def _describe_chat(chat: Chat) -> list[str]:
     """
     seen: set[str] = set()
     for sent in chat.sent:
-        seen.update(_split_lines(sent.text))
+        seen.update(_split_lines(sent.text.replace("👑", " ")))  # the crown may be an edit late
         seen.update(sent.message.labels)
     shown: Counter[str] = Counter()
     for message in chat.messages.values():
