@@ -128,19 +128,16 @@ async def test_lost_score_of_an_ended_round_is_dropped_in_a_group(
 
 
 async def test_slow_response_to_a_board_causes_no_second_one(
-    telegram: FakeTelegram,
-    bot: Settings,
-    redis: Redis,
-    group: Chat,
-    monkeypatch: pytest.MonkeyPatch,
+    services: Services, bot: Settings, group: Chat, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _, wrong = await start_round(bot, group, group.owner)
     monkeypatch.setattr("bot.telegram.api._TIMEOUT_S", 0.1)  # the timeout of other calls
-    telegram.faults.append(Fault(chat=group, times=2, delay_ms=300))
+    group.telegram.faults.append(Fault(chat=group, times=2, delay_ms=300))
     for _ in ("edited", "moved"):
         await group.send(group.owner, wrong)
-        await wait_until_idle(telegram, redis)
-    assert not await redis.hget("emq:{cm.notify}:state", "failures")
+        await wait_until_idle(group.telegram, services.redis)
+        assert await unsent(services) == [], "nothing waits to be sent again"
+    assert [sent.is_edit for sent in group.sent] == [False, True, False]
 
 
 async def test_later_messages_neither_wait_for_a_resend_nor_hasten_it(
