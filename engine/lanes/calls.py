@@ -16,6 +16,10 @@ CLEANUP_S: Final = 5
 """How long a cancelled handler may run without a warning. A timed-out one is cancelled again."""
 
 
+class HandlerTimeoutError(TimeoutError):
+    """A call ran longer than ``timeout_ms``. This is never transient."""
+
+
 @dataclass(eq=False, slots=True)
 class _Call:
     task: asyncio.Task[object]
@@ -61,7 +65,7 @@ class HandlerCalls:
         if self.is_closed:  # the handler may have swallowed its cancellation
             raise asyncio.CancelledError
         if call.is_timed_out:
-            timeout = TimeoutError(f"the handler ran longer than timeout_ms={self._timeout_ms}")
+            timeout = HandlerTimeoutError(f"the call ran longer than timeout_ms={self._timeout_ms}")
             timeout.__cause__ = error  # its traceback shows where the handler hung
             return timeout
         return error
