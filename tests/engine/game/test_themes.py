@@ -1,7 +1,5 @@
 """Theme emoji must render on every client and parse unambiguously."""
 
-from itertools import permutations
-
 import emoji
 import pytest
 import regex
@@ -26,11 +24,8 @@ def test_theme_emoji_are_portable_and_unambiguous(theme: Theme) -> None:
         assert not _REFUSED.search(each), (
             f"{each}: joined, a flag, a keycap, or it takes a skin tone"
         )
-    assert not [
-        pair
-        for pair in permutations(map(strip_invisible, theme.emoji), 2)
-        if pair[0].startswith(pair[1])
-    ]
+        assert len(strip_invisible(each)) == 1, f"{each}: the parser reads single characters"
+    assert len(set(theme.emoji)) == len(theme.emoji)
 
 
 def test_emoji_codes_never_change() -> None:
