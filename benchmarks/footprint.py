@@ -89,12 +89,7 @@ class _Run:
         groups = len(self._telegram.chats)
         await self._measure_tables("guess", self._guesses, "guesses")
         await self._measure_tables("round", groups, "rounds", "standings")
-        await self._measure_tables("room with its players", groups, "chats", "rooms", "players")
-        await self._measure_keys("guess", self._guesses, "emq:*:d:*")
-        await self._measure_keys(
-            "player who taps", groups * PLAYERS_PER_GROUP, "codemojex:*:draft*"
-        )
-        await self._measure_keys("room", groups, "*")
+        await self._measure_idempotency_keys()
 
     async def _measure_tables(self, what: str, count: int, *tables: str) -> None:
         """Measure tables with their indexes."""
@@ -106,15 +101,12 @@ class _Run:
                 size += (await sql.execute(query, {"name": table})).scalar_one()
         self._add_figure(f"{what}, in the database", size / count, "bytes")
 
-    async def _measure_keys(self, what: str, count: int, pattern: str) -> None:
-        """Measure keys and delete them, so that the next pattern doesn't count them again."""
+    async def _measure_idempotency_keys(self) -> None:
         size = 0
         async with Redis.from_url(self._installation.valkey.url) as redis:
-            keys = await redis.keys(pattern)
-            for key in keys:
+            for key in await redis.keys("emq:*:d:*"):
                 size += await redis.memory_usage(key) or 0
-            await redis.delete(*keys)
-        self._add_figure(f"{what}, in Valkey", size / count, "bytes")
+        self._add_figure("guess, in Valkey", size / self._guesses, "bytes")
 
     async def _guess(self, players: Sequence[Player], action: Action) -> None:
         """Let all players guess. Answers are held back, or a slow machine would send more."""
