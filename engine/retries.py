@@ -22,7 +22,6 @@ def retry_forever(
     log_event: str,
     *,
     stop: asyncio.Event | None = None,
-    max_backoff_s: float = MAX_BACKOFF_S,
 ) -> AsyncRetrying:
     """Build a policy that logs and retries transient errors, and raises all others.
 
@@ -39,7 +38,7 @@ def retry_forever(
 
     return AsyncRetrying(
         retry=retry_if_exception(is_transient),
-        wait=build_backoff(max_backoff_s),
+        wait=build_backoff(),
         sleep=sleep,
         before_sleep=log_failure,
     )

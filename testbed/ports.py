@@ -29,3 +29,8 @@ def _try_to_reserve(port: int) -> bool:
         reservation.detach()  # it stays open until the process ends
         return True
     return False
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as client:
+        return client.connect_ex(("127.0.0.1", port)) == 0

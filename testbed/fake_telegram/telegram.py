@@ -31,11 +31,11 @@ class FakeTelegram:
         host: the address to listen on.
         reads_all: turn off privacy mode, in which the bot gets only commands and replies.
         is_unlimited: turn off the rate limits of each chat.
-        webhook_timeout_ms: the timeout of a webhook request.
 
     Attributes:
         url, token: the bot's connection settings.
         bot: the bot's account.
+        webhook_timeout_ms: the timeout of a webhook request.
         is_old: emulate a Bot API server that doesn't know ``setMySettings``.
         has_mini_app: whether a Mini App is registered with @BotFather.
         allows_groups: the switch *Allow Groups* at @BotFather.
@@ -57,7 +57,6 @@ class FakeTelegram:
         host: str = "127.0.0.1",
         reads_all: bool = True,
         is_unlimited: bool = False,
-        webhook_timeout_ms: int = 60_000,
     ) -> None:
         self.url = ""
         self.token = _TOKEN
@@ -66,7 +65,7 @@ class FakeTelegram:
         self.is_old = False
         self.has_mini_app = False
         self.allows_groups = True
-        self.webhook_timeout_ms = webhook_timeout_ms
+        self.webhook_timeout_ms = 60_000
         self.webhook_backoffs_s: Sequence[float] = FAST_BACKOFFS_S
         self.round_trip_ms = 0
         self.chats: dict[int, Chat] = {}

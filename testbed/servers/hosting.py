@@ -1,7 +1,6 @@
 """Runs the proxies around the bot: PgBouncer, Caddy, nginx and microsocks."""
 
 import os
-import socket
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
@@ -11,7 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from testbed.ports import reserve_port
+from testbed.ports import is_listening, reserve_port
 from testbed.servers.postgres import PostgresServer, drop_privileges
 from testbed.servers.tools import provide_hosting_program, require
 
@@ -148,7 +147,7 @@ def _run(name: str, arguments: Sequence[str], home: Path, port: int) -> Iterator
         process = subprocess.Popen(command, cwd=home, env=environment, stdout=output, stderr=output)
     try:
         deadline_s = time.monotonic() + _START_S
-        while not _is_listening(port):
+        while not is_listening(port):
             if process.poll() is not None or time.monotonic() > deadline_s:
                 raise RuntimeError(f"{name} did not start: {log.read_text()}")
             time.sleep(0.005)
@@ -156,8 +155,3 @@ def _run(name: str, arguments: Sequence[str], home: Path, port: int) -> Iterator
     finally:
         process.kill()
         process.wait()
-
-
-def _is_listening(port: int) -> bool:
-    with socket.socket() as client:
-        return client.connect_ex(("127.0.0.1", port)) == 0

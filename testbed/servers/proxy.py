@@ -13,9 +13,9 @@ _RESET: Final = struct.pack("ii", 1, 0)
 class Link:
     """A proxied connection. It drops bytes while stalled."""
 
-    def __init__(self, client: asyncio.StreamWriter, *, is_stalled: bool) -> None:
+    def __init__(self, client: asyncio.StreamWriter) -> None:
         self.client = client
-        self.passes_requests = self.passes_answers = not is_stalled
+        self.passes_requests = self.passes_answers = True
 
 
 class Proxy:
@@ -25,7 +25,6 @@ class Proxy:
         self.server = server
         self.port = 0
         self._links: dict[asyncio.Task[None], Link] = {}
-        self._is_stalled = False
 
     async def __aenter__(self) -> Self:
         await self.listen()
@@ -63,19 +62,10 @@ class Proxy:
             link.passes_requests = only_answers
             link.passes_answers = False
 
-    def stall_all(self) -> None:
-        """Drop all bytes, also of new connections, until ``resume``."""
-        self._is_stalled = True
-        self.stall()
-
-    def resume(self) -> None:
-        """Let new connections work again. Stalled connections stay silent."""
-        self._is_stalled = False
-
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         task = asyncio.current_task()
         assert task is not None
-        link = self._links[task] = Link(writer, is_stalled=self._is_stalled)
+        link = self._links[task] = Link(writer)
         writers = [writer]
         try:
             server_reader, server_writer = await self._connect()

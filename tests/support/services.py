@@ -1,19 +1,41 @@
-"""Reads and changes the queues, messages and heartbeats of ``Services``."""
+"""Reads and changes the rooms, queues, messages and heartbeats of ``Services``."""
 
 import json
 from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from sqlalchemy import Table, func, select
 
 from bot.telegram.rate_limiter import Priority, RateLimiter
 from engine import redis_keys
 from engine.game.messages import Message, OutgoingMessage
 from engine.game.model import ChatLocation
-from engine.ids import UPDATE
+from engine.ids import UPDATE, RoomId
 from engine.lanes import NO_CAP, Job, Lanes, RedisClient, Submission
 from engine.service.core.context import Services
 from engine.service.core.updates import group_of_chat
+from testbed.room import Room
 
 PassTime = Callable[[int], None]
 """The fixture ``pass_time``, which takes milliseconds."""
+
+
+async def open_room(
+    services: Services, chat_ref: int, title: str = "", guesses: int = 0
+) -> tuple[Room, RoomId]:
+    """Open a round, and send Ana's guesses."""
+    room = Room(services, chat_ref)
+    if title:
+        room.location = replace(room.location, title=title)
+    await room.post("/newgame")
+    for number in range(guesses):
+        await room.post(await room.wrong(number))
+    return room, (await room.round()).room
+
+
+async def count_rows(services: Services, table: Table) -> int:
+    async with services.database.reading() as sql:
+        return int((await sql.execute(select(func.count()).select_from(table))).scalar_one())
 
 
 async def claim(services: Services, most: int = 200, lease_ms: int = 30_000) -> Sequence[Job]:

@@ -1,7 +1,6 @@
 """``codemojex console`` prints a link that works."""
 
 import asyncio
-import socket
 import time
 from pathlib import Path
 from subprocess import Popen
@@ -11,16 +10,11 @@ import pytest
 from bot.web.console.access import Grant
 from engine.service.core.context import Services
 from testbed.http_client import open_http
-from testbed.ports import reserve_port
+from testbed.ports import is_listening, reserve_port
 from testbed.waiting import TIMEOUT_S, wait_until
 from tests.bot.cli import program
 from tests.bot.running import RunBot
 from tests.bot.web.console.client import SETTINGS, make_token, serve_console
-
-
-def is_listening(port: int) -> bool:
-    with socket.socket() as client:
-        return client.connect_ex(("127.0.0.1", port)) == 0
 
 
 async def test_polling_bot_serves_the_console_and_open_streams_do_not_delay_shutdown(

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from engine.game.operations import RoomFilter
-from engine.ids import JOB, UPDATE, RoomId
+from engine.ids import JOB, UPDATE
 from engine.lanes import Exclusive, Submission
 from engine.service.core.context import Services
 from engine.service.core.updates import urgent_group_of_chat
@@ -13,8 +13,7 @@ from engine.service.operators import backlogs
 from engine.service.operators.overview import list_late_rooms, read_overview
 from engine.service.operators.status import RoomState, RoomStatus
 from engine.service.play.intake import GuessPayload
-from testbed.room import Room
-from tests.support.services import age_jobs, claim, queue_updates, report_process
+from tests.support.services import age_jobs, claim, open_room, queue_updates, report_process
 
 pytestmark = pytest.mark.usefixtures("processes")
 
@@ -25,21 +24,13 @@ async def processes(services: Services) -> None:
     await report_process(services, "bot worker")
 
 
-async def start(services: Services, chat_ref: int, guesses: int = 0) -> RoomId:
-    room = Room(services, chat_ref)
-    await room.post("/newgame")
-    for number in range(guesses):
-        await room.post(await room.wrong(number))
-    return (await room.round()).room
-
-
 async def read_first_room(services: Services) -> RoomStatus:
     overview = await read_overview(services, RoomFilter(), limit=1)
     return overview.rooms[0]
 
 
 async def test_state_says_why_guesses_wait(services: Services) -> None:
-    room_id = await start(services, -1, guesses=9)
+    _, room_id = await open_room(services, -1, guesses=9)
     await services.guesses.of(room_id).limit(room_id, 8)
     assert (await read_first_room(services)).state is RoomState.WAITING
     await claim(services)
@@ -49,7 +40,7 @@ async def test_state_says_why_guesses_wait(services: Services) -> None:
 
 
 async def test_room_is_not_served_while_its_updates_wait(services: Services) -> None:
-    await start(services, -1, guesses=1)
+    await open_room(services, -1, guesses=1)
     await claim(services)
     assert (await read_first_room(services)).state is RoomState.SERVED
     await queue_updates(services, -1, 3)
@@ -61,17 +52,17 @@ async def test_room_is_not_served_while_its_updates_wait(services: Services) -> 
 
 
 async def test_stuck_room_comes_first_although_nothing_waits_there(services: Services) -> None:
-    stuck = await start(services, -1, guesses=1)
+    _, stuck = await open_room(services, -1, guesses=1)
     await claim(services, lease_ms=600_000)
     await age_jobs(services, "cm", 40)
-    await start(services, -2, guesses=3)
+    await open_room(services, -2, guesses=3)
     room = await read_first_room(services)
     assert (room.id, room.state, room.guesses.waiting) == (stuck, RoomState.STUCK, 0)
     assert room.guesses.oldest_ms >= 40_000
 
 
 async def test_stuck_command_of_an_admin_is_shown(services: Services) -> None:
-    await start(services, -1)
+    await open_room(services, -1)
     command = Submission(urgent_group_of_chat(-1), services.ids.mint(UPDATE), b"{}")
     await services.updates.enqueue_many([command])
     await services.updates.queues[0].claim(1, 600_000)
@@ -83,7 +74,7 @@ async def test_stuck_command_of_an_admin_is_shown(services: Services) -> None:
 
 
 async def test_age_of_a_guess_includes_its_wait_as_an_update(services: Services) -> None:
-    room_id = await start(services, -1, guesses=1)
+    _, room_id = await open_room(services, -1, guesses=1)
     (job,) = await claim(services)
     await services.guesses.queues[0].complete([job])
     received_ms = services.clock.now_ms() - 40_000
@@ -95,7 +86,7 @@ async def test_age_of_a_guess_includes_its_wait_as_an_update(services: Services)
 
 
 async def test_updates_of_a_chat_without_a_room_are_counted(services: Services) -> None:
-    await start(services, -1)
+    await open_room(services, -1)
     await queue_updates(services, -1, 3)
     await queue_updates(services, -2, 50)
     await age_jobs(services, "cm.updates", 40)

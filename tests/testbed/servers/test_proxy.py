@@ -32,16 +32,10 @@ async def test_proxy_cuts_refuses_and_stalls_connections(redis: Redis, redis_url
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(unanswered, 0.1)
         assert await client.incr("n") == 3
-        proxy.stall_all()
-        for _ in range(2):
-            with pytest.raises(TimeoutError):
-                await asyncio.wait_for(client.incr("n"), 0.1)
-        proxy.resume()
-        assert await client.incr("n") == 4
         proxy.refuse()
         with pytest.raises(RedisConnectionError):
             await client.incr("n")
         with pytest.raises(RedisConnectionError):
             await client.incr("n")
         await proxy.listen()
-        assert await client.incr("n") == 5
+        assert await client.incr("n") == 4

@@ -4,7 +4,6 @@ import asyncio
 import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from typing import Final
 
 from pydantic import SecretStr
@@ -17,9 +16,7 @@ from bot.web.app import build_app
 from bot.web.console.access import Grant
 from bot.web.console.app import Console
 from bot.web.server import serve
-from engine.ids import RoomId
 from engine.service.core.context import Services
-from testbed.room import Room
 
 SETTINGS: Final = Settings.model_construct(telegram_token=SecretStr("1:test"))
 
@@ -48,15 +45,3 @@ async def serve_console(services: Services) -> AsyncIterator[str]:
         finally:
             stop.set()
             await sampling
-
-
-async def open_room(
-    services: Services, chat_ref: int, title: str, guesses: int = 0
-) -> tuple[Room, RoomId]:
-    """Open a round, and send Ana's guesses."""
-    room = Room(services, chat_ref)
-    room.location = replace(room.location, title=title)
-    await room.post("/newgame")
-    for number in range(guesses):
-        await room.post(await room.wrong(number))
-    return room, (await room.round()).room
