@@ -60,7 +60,7 @@ def _compare_rates(run_count: int) -> Iterator[Figure]:
 
 @asynccontextmanager
 async def _open_telegram(run_bot: RunBot) -> AsyncIterator[FakeTelegram]:
-    """It refuses no call, because the plain bot obeys no limit."""
+    """The fake has no rate limits, because the plain bot obeys none."""
     async with FakeTelegram(is_unlimited=True) as telegram, run_bot(telegram):
         telegram.round_trip_ms = _ROUND_TRIP_MS
         yield telegram

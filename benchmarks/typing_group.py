@@ -23,7 +23,7 @@ _BOARD_TIMEOUT_MS: Final = 300_000
 
 @asynccontextmanager
 async def run_strictly(python: str) -> AsyncIterator[tuple[FakeTelegram, Database]]:
-    """Run ``codemojex up`` on SQLite. Fail if it exceeds a limit that it can know."""
+    """Run ``codemojex up`` on SQLite. Fail if it exceeds a documented rate limit."""
     async with FakeTelegram() as telegram, run_up(python, "SQLite", telegram) as installation:
         database = Database(installation.database_url)
         yield telegram, database

@@ -20,8 +20,7 @@ from testbed.fake_telegram import User
 
 _THINKING_S: Final = (5, 19)
 _GUESSES_PER_ROUND: Final = 12
-_GROUPS: Final = 10
-"""Of each kind."""
+_GROUPS_PER_KIND: Final = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +56,7 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
 async def _play(python: str, duration_s: int) -> dict[_Kind, list[float]]:
     """Return the waits in seconds."""
     async with run_strictly(python) as (telegram, database), asyncio.TaskGroup() as tasks:
-        groups = {TypingGroup(telegram, database): kind for kind in _KINDS * _GROUPS}
+        groups = {TypingGroup(telegram, database): kind for kind in _KINDS * _GROUPS_PER_KIND}
         playing = [tasks.create_task(_play_rounds(*pair)) for pair in groups.items()]
         await asyncio.sleep(duration_s)
         for task in playing:

@@ -44,9 +44,9 @@ class Unpacked:
     Attributes:
         database: the SQLite file.
         keys: the file for ``redis_dump``. None for a backup of version 0.5.
-        was_running: the bot went on after the backup, so it has sent the unsent messages.
+        was_running: the bot was running, so it has probably sent the saved messages since.
         job_count: how many guesses and updates the keys hold.
-        checksum: tells this backup from others.
+        checksum: identifies this backup.
     """
 
     database: Path

@@ -2,7 +2,7 @@
 
 An interrupted restore never leaves half a game to a bot. The embedded servers' directory appears
 only once it is complete. PostgreSQL gets all rows in one transaction, and until that is committed,
-Redis has a mark that keeps bots from starting.
+Redis has a marker that keeps bots from starting.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ from engine.store.database import Database
 from migrations import move
 
 _COPYING: Final = "copying"
-"""The mark of a restore. Just before the commit, the backup's checksum replaces it."""
+"""The marker of a restore. Just before the commit, the backup's checksum replaces it."""
 
 
 def restore(file: File) -> None:
@@ -150,8 +150,8 @@ async def _move(
         startup.connect_database(database_url) as database,
     ):
         async with move.open_target(database) as target:
-            mark = await redis.get(redis_keys.RESTORE)
-            if mark == backup.checksum.encode() and await target.has_rows():
+            marker = await redis.get(redis_keys.RESTORE)
+            if marker == backup.checksum.encode() and await target.has_rows():
                 await check_installation(settings, database, redis)
                 typer.echo("An earlier restore has copied and counted everything already.")
             else:
@@ -161,14 +161,14 @@ async def _move(
                 await _prepare_game(settings, redis_url, backup)
                 await _copy_rows(source, target)
                 await _compare_counts(backup, source, redis, target)
-                await _announce_commit(redis, backup)
+                await _record_checksum(redis, backup)
         await redis.delete(redis_keys.RESTORE)
 
 
 async def _refuse_existing_game(
     settings: Settings, redis: RedisClient, target: move.Target
 ) -> None:
-    """An unfinished restore is no game: it leaves its mark in Redis, and no rows."""
+    """Accept empty servers, and the leftovers of an unfinished restore: a marker and no rows."""
     if await target.has_rows():
         raise ProgramError(
             "the database in DATABASE_URL holds a game already; use an empty database, as in "
@@ -216,9 +216,9 @@ async def _compare_counts(
         raise ProgramError("the counts differ; check your servers, and run the same command again")
 
 
-async def _announce_commit(redis: RedisClient, backup: archive.Unpacked) -> None:
-    has_mark = await redis.set(redis_keys.RESTORE, backup.checksum, xx=True)
-    if not has_mark:
+async def _record_checksum(redis: RedisClient, backup: archive.Unpacked) -> None:
+    has_marker = await redis.set(redis_keys.RESTORE, backup.checksum, xx=True)
+    if not has_marker:
         raise ProgramError("Redis lost its data during the restore; run the same command again")
 
 

@@ -25,7 +25,7 @@ T = TypeVar("T")
 
 
 def save_keys(url: str, file: Path) -> None:
-    """Write the keys of a server that nobody writes to, as one JSON command a line.
+    """Save all keys as commands, one JSON array per line. The server must be idle.
 
     Locks, leases and rate limits are left out, because they would only delay the next bot.
     """
@@ -37,7 +37,7 @@ def save_keys(url: str, file: Path) -> None:
 
 
 def dump_key(redis: Any, key: str) -> Iterator[list[Any]]:
-    """Yield the commands that recreate a key. The client must be synchronous, and decode."""
+    """Yield the commands that recreate a key. ``redis`` is a synchronous, decoding client."""
     expires_ms = redis.pexpiretime(key)  # read it first, because the key may expire meanwhile
     yield ["UNLINK", key]  # SCAN may return a key twice
     verb, entries = _read_entries(redis, key)
@@ -94,7 +94,7 @@ async def has_game(redis: RedisClient) -> bool:
 
 
 async def delete_keys(redis: RedisClient) -> None:
-    """Delete the game's keys, except for the mark of a restore. Many servers forbid FLUSHDB."""
+    """Delete the game's keys, except for the marker of a restore. Many servers forbid FLUSHDB."""
     for pattern in (f"{redis_keys.PREFIX}*", "codemojex:*", _QUEUES):
         async for key in redis.scan_iter(pattern, count=_BATCH_SIZE):
             if key != redis_keys.RESTORE.encode():

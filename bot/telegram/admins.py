@@ -145,7 +145,7 @@ class ChatAdmins:
         """Start a call if one is due, and return the chat's latest call."""
         call = self._calls.get(chat_ref)
         if call is None or (call.task.done() and call.task.result() <= time.monotonic()):
-            task = self._services.background.start(self._call_telegram(chat_ref))
+            task = self._services.background.create_task(self._call_telegram(chat_ref))
             call = _Call(task, time.monotonic(), is_first=call is None)
             self._calls[chat_ref] = call
         return call

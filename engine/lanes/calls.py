@@ -1,4 +1,4 @@
-"""Calls a worker's handler, and contains whatever it raises, returns or does to its task."""
+"""Calls a worker's handler with a timeout, and returns its errors instead of raising them."""
 
 import asyncio
 import inspect
@@ -32,7 +32,7 @@ class HandlerCalls:
 
     Attributes:
         is_closed: whether the worker is ending. Running calls then count as unfinished.
-        mistake: the error for a handler that can't work with any job.
+        not_async_error: set once the handler has returned something that can't be awaited.
     """
 
     def __init__(self, handle: Callable[[Any], object], timeout_ms: int | None) -> None:
@@ -41,7 +41,7 @@ class HandlerCalls:
         self._timeout_s = math.inf if timeout_ms is None else timeout_ms / 1000
         self._running: set[_Call] = set()
         self.is_closed = False
-        self.mistake: TypeError | None = None
+        self.not_async_error: TypeError | None = None
 
     async def call(self, work: Job | list[Job]) -> BaseException | None:
         """Return the handler's error, or None.
@@ -58,8 +58,8 @@ class HandlerCalls:
         self._running.remove(call)
         if task.cancelling():
             await absorb_cancellation()
-        if self.mistake and error is self.mistake:
-            raise self.mistake
+        if self.not_async_error and error is self.not_async_error:
+            raise self.not_async_error
         if error is not None and is_fatal(error):
             return error
         if self.is_closed:  # the handler may have swallowed its cancellation
@@ -71,19 +71,19 @@ class HandlerCalls:
         return error
 
     async def _run_handler(self, work: Job | list[Job]) -> BaseException | None:
-        if self.mistake:
-            return self.mistake
+        if self.not_async_error:
+            return self.not_async_error
         try:
             # Check the result, because a lambda or a decorator may wrap an async function.
             result = self._handle(work)
             if not inspect.isawaitable(result):
-                self.mistake = TypeError(
+                self.not_async_error = TypeError(
                     f"the handler returned {type(result).__name__}, which can't be awaited; define "
                     "it with `async def` and no `yield`, and run blocking code in asyncio.to_thread"
                 )
-                return self.mistake
+                return self.not_async_error
             result = await result
-            while inspect.iscoroutine(result):  # `return send()` lacks an await
+            while inspect.iscoroutine(result):  # the handler returned it without awaiting it
                 result = await result
         except BaseException as error:  # noqa: BLE001 - the worker acts on it
             return error

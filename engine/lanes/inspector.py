@@ -133,8 +133,8 @@ class Inspector:
     async def stats(self, top: int = 10, groups: Iterable[str] = ()) -> Stats:
         """Describe the queue, its ``top`` deepest groups, and ``groups``.
 
-        This reads every group with a backlog. The totals are one atomic read, which comes after the
-        groups. So a job that is claimed meanwhile is not missing from both.
+        This reads every group with a backlog. The totals are read last, and atomically, so a job
+        that is claimed meanwhile still appears in them.
         """
         depths = await self.count_waiting_by_group()
         deepest = heapq.nlargest(top, depths, key=depths.__getitem__)

@@ -2,10 +2,10 @@
 -- Records the end of a reserved call. It counts from now, because Telegram may have received it as
 -- late as that. A 429 pauses its chat, and too many of them slow down all chats.
 --
--- A 429 doesn't say which limit was reached. Slow mode accepts a message for each one that it
--- refuses, so only a global limit lets 429s outnumber the other responses for long.
+-- A 429 doesn't say which limit was reached. A group in slow mode causes at most one for each
+-- message that it accepts, so only a global limit lets 429s outnumber the other responses for long.
 --
--- Reply: { 1 if Telegram refuses most calls or else 0, the rate if the bot slows down now or else 0 }
+-- Reply: { is_outage (0 or 1), the lowered rate (0 if unchanged) }
 local log = KEYS[1]
 local pause = KEYS[2]
 local excess = KEYS[3]

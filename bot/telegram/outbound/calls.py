@@ -304,7 +304,7 @@ def find_reveal(messages: Sequence[OutgoingMessage]) -> OutgoingMessage | None:
 def find_outdated(
     room: Room, messages: Sequence[OutgoingMessage], open_round: Round | None
 ) -> list[OutgoingMessage]:
-    """Return the counted scores of ended rounds, and the notices that they are about to end.
+    """Return the counted scores and the "about to end" notices of rounds that have ended.
 
     In a private chat, scores are outdated only if their round's reveal is waiting too.
     """

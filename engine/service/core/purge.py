@@ -52,7 +52,7 @@ async def _schedule(services: Services, deleted_ms: int, interval_ms: int) -> No
     await write_even_if_full(services.redis, "ZADD", redis_keys.PURGES, due_ms, due_ms)
 
 
-def describe_large_file(database: Database) -> str | None:
+def find_size_advice(database: Database) -> str | None:
     """Return a note for the operator if a purge stops the game for too long."""
     if database.is_postgresql:
         return None
