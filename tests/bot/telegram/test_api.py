@@ -49,9 +49,8 @@ async def test_error_page_of_a_gateway_is_neither_quoted_nor_taken_for_telegrams
     ],
 )
 async def test_failed_calls_are_logged_once_and_without_quoted_text(
-    telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch, description: str, logged: str
+    telegram: FakeTelegram, description: str, logged: str
 ) -> None:
-    monkeypatch.setattr("engine.retries._recent_warnings", {})
     page = b"" if description else b"<h1>Bad Request</h1>"
     telegram.faults.append(Fault(times=2, status=400, description=description, body=page))
     async with open_bot(make_settings(telegram)) as bot:
@@ -62,10 +61,7 @@ async def test_failed_calls_are_logged_once_and_without_quoted_text(
     assert [(log["method"], log["error"]) for log in logs] == [("getMe", logged)]
 
 
-async def test_edit_that_changes_nothing_is_not_logged(
-    telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("engine.retries._recent_warnings", {})
+async def test_edit_that_changes_nothing_is_not_logged(telegram: FakeTelegram) -> None:
     chat = telegram.supergroup("Room", telegram.user("Ana"))
     async with open_bot(make_settings(telegram)) as bot:
         message = await bot.send_message(chat.id, "Round 1")

@@ -19,9 +19,8 @@ from typing import Final
 
 from bot.runtime.logs import configure_logs
 from bot.runtime.valkey import EmbeddedValkey
-from engine.store.database import Database
-from migrations.run import upgrade
 from testbed.servers.postgres import PostgresServer
+from tests.support.databases import migrate
 from tests.system.faults.actions import ACTIONS
 from tests.system.faults.calls import Fault, Site
 from tests.system.faults.matrix import Report, open_matrix
@@ -47,12 +46,6 @@ def _create_database(kind: str, home: Path) -> Iterator[str]:
         yield server.url(server.create_database())
 
 
-async def _migrate(url: str) -> None:
-    database = Database(url)
-    await upgrade(database)
-    await database.close()
-
-
 def _run(options: argparse.Namespace, kind: str) -> Iterator[Report]:
     """A site that several actions share fails in the first of them. The seed sets their order."""
     actions = options.action or list(ACTIONS)
@@ -69,7 +62,7 @@ def _run(options: argparse.Namespace, kind: str) -> Iterator[Report]:
         EmbeddedValkey(Path(home), options={"appendonly": "no"}) as valkey,
         _create_database(kind, Path(home)) as database_url,
     ):
-        asyncio.run(_migrate(database_url))
+        asyncio.run(migrate(database_url))
         with open_matrix(valkey.url, database_url, options.seed) as matrix:
             for action in actions:
                 report = matrix.run(action, choose)

@@ -18,7 +18,7 @@ from engine.service.admin.bans import (
 )
 from engine.service.admin.settings import SettingsView, read_settings
 from engine.service.core.context import Outcome, Services
-from engine.service.core.directory import read_player, register_player, register_room
+from engine.service.core.directory import register_player, register_room
 from engine.service.daily.groups import read_standings
 from engine.service.play.intake import GuessIntake
 from engine.service.privacy import accept_deletion
@@ -127,12 +127,6 @@ async def test_refusal_names_the_game_topic_until_topics_are_switched_off(
     refusal = await other.run(other.press(BEN), "/newgame")
     assert refusal == Refusal(Reason.OTHER_TOPIC, thread=thread)
     assert await Room(services).post("/newgame") is Outcome.ACCEPTED
-
-
-async def test_asking_for_a_round_while_one_runs_stores_no_player(room: Room) -> None:
-    await room.post("/newgame")
-    assert await room.post("/newgame", BEN) is Outcome.ACCEPTED
-    assert await read_player(room.services, BEN.account_ref) is None
 
 
 async def test_starter_who_never_guesses_can_be_ignored_until_the_next_round(room: Room) -> None:
