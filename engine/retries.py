@@ -22,6 +22,7 @@ def retry_forever(
     log_event: str,
     *,
     stop: asyncio.Event | None = None,
+    **log_fields: str,
 ) -> AsyncRetrying:
     """Build a policy that logs and retries transient errors, and raises all others.
 
@@ -34,7 +35,7 @@ def retry_forever(
 
     def log_failure(state: RetryCallState) -> None:
         error = state.outcome.exception() if state.outcome else None
-        log_outage(log_event, error=summarize_error(error))
+        log_outage(log_event, error=summarize_error(error), **log_fields)
 
     return AsyncRetrying(
         retry=retry_if_exception(is_transient),

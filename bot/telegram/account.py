@@ -29,7 +29,9 @@ async def initialize_bot(bot: Bot, stop: asyncio.Event) -> bool:
     Raises:
         UnknownTokenError: Telegram rejects the token.
     """
-    return await retry_telegram("telegram_unavailable", stop)(attempt_call, bot.initialize, stop)
+    todo = "the bot keeps trying; check the network, any proxy and CODEMOJEX_TELEGRAM_API"
+    retry = retry_telegram("telegram_unavailable", stop, todo=todo)
+    return await retry(attempt_call, bot.initialize, stop)
 
 
 async def configure_account(bot: Bot, settings: Settings, stop: asyncio.Event) -> None:

@@ -18,12 +18,13 @@ from engine.service.core.errors import is_server_error
 _MAX_BACKOFF_S: Final = 30
 
 
-def retry_telegram(log_event: str, stop: asyncio.Event) -> AsyncRetrying:
+def retry_telegram(log_event: str, stop: asyncio.Event, **log_fields: str) -> AsyncRetrying:
     """Build a ``retry_forever`` policy for Telegram's errors and outages of our own servers.
 
     After a 429 it waits for ``retry_after``: https://core.telegram.org/bots/api#responseparameters
     """
-    return retry_forever(_is_transient, log_event, stop=stop).copy(wait=_choose_backoff_s)
+    retry = retry_forever(_is_transient, log_event, stop=stop, **log_fields)
+    return retry.copy(wait=_choose_backoff_s)
 
 
 async def attempt_call(call: Callable[[], Awaitable[None]], stop: asyncio.Event) -> bool:
