@@ -183,7 +183,8 @@ class Leases:
         if structlog.is_configured():
             log.warning(event, exc_info=error)
         else:  # structlog's default traceback shows local variables, which may hold passwords
-            log.warning(event, exception="".join(traceback.format_exception(error)))
+            text = "".join(traceback.format_exception(error))
+            log.warning(event, exception=text.encode(errors="replace").decode())  # lone surrogates
 
     async def send_completions(self) -> None:
         with self._completions.sending() as jobs:
