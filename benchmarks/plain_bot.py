@@ -102,9 +102,10 @@ async def submit_text(message: Message, bot: Bot, database: aiosqlite.Connection
     html = "\n".join([_TITLE, *lines])
     keyboard = build_keyboard()
     if message.message_id == board_id + 1:
-        await bot.edit_message_text(
-            html, chat_id=chat_id, message_id=board_id, reply_markup=keyboard
-        )
+        with suppress(TelegramBadRequest):  # a later guess has moved it already
+            await bot.edit_message_text(
+                html, chat_id=chat_id, message_id=board_id, reply_markup=keyboard
+            )
         return
     board = await message.answer(html, reply_markup=keyboard)
     await database.execute(
