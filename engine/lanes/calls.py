@@ -51,7 +51,7 @@ class HandlerCalls:
             TypeError: the handler is not async.
         """
         task = asyncio.current_task()
-        assert task is not None  # noqa: S101
+        assert task is not None  # noqa: S101 - the worker runs each call in a task
         call = _Call(task, time.monotonic() + self._timeout_s)
         self._running.add(call)
         error = await self._run_handler(work)
