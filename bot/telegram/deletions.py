@@ -12,6 +12,7 @@ from typing import Final, Self
 import structlog
 from telegram.error import BadRequest, ChatMigrated, Forbidden, RetryAfter, TelegramError
 
+from bot.telegram.api import describe_chat
 from bot.telegram.boards import forget_message
 from bot.telegram.client import TelegramClient
 from bot.telegram.rate_limiter import Priority
@@ -118,7 +119,8 @@ class MessageRemover:
         try:
             return await self._delete_or_disable(location, deletion.message_id)
         except (BadRequest, ChatMigrated, Forbidden) as error:
-            _log.info("message_not_deleted", chat_ref=location.chat_ref, error=error.message)
+            chat_ref = describe_chat(location.chat_ref)
+            _log.info("message_not_deleted", chat_ref=chat_ref, error=error.message)
             return True
         except RetryAfter as error:
             await self._rate_limiter.pause_chat(location, retry_after_ms(error))
