@@ -41,11 +41,13 @@ class Sample:
 
     Attributes:
         refused_commands: a running total.
+        shed_texts: a running total.
         redis_keys: leaves out the idempotency key of each accepted guess.
     """
 
     at_s: float
     refused_commands: int | None = None
+    shed_texts: int | None = None
     unsent_messages: int | None = None
     redis_keys: int | None = None
     memory_mb: int | None = None
@@ -125,6 +127,7 @@ class Measurements:
         cpu: this machine's load while the quiet rooms played alone, and beside the flood.
         backlog: the guesses in the lanes when scoring resumed.
         cleared_s: from then until the flooded rooms had caught up. None if they never did.
+        shed: the texts that the bot dropped unread. They are among the flood's refused ones.
         pause_ms: from the delivery of /pause until the room was paused.
     """
 
@@ -135,6 +138,7 @@ class Measurements:
     ceiling: int | None = None
     backlog: int | None = None
     cleared_s: float | None = None
+    shed: int | None = None
     pause_ms: float | None = None
     audit: Audit | None = None
     flood: Flood = field(default_factory=Flood)
@@ -149,11 +153,16 @@ class Measurements:
         """How long the flood lasted. A backlog can extend it beyond the plan's duration."""
         return self.phase_starts_s[Phase.SETTLING] - self.phase_starts_s[Phase.FLOOD]
 
-    def list_latencies_ms(self, phase: Phase) -> list[float]:
-        return [guess.latency_ms for guess in self.guesses if guess.phase is phase]
+    def list_latencies_ms(self, phase: Phase, skipped_s: int = 0) -> list[float]:
+        """Leave out the guesses that were sent in the phase's first ``skipped_s``."""
+        guesses = [guess for guess in self.guesses if guess.phase is phase]
+        if skipped_s:
+            from_s = self.phase_starts_s[phase] + skipped_s
+            guesses = [guess for guess in guesses if guess.at_s >= from_s]
+        return [guess.latency_ms for guess in guesses]
 
-    def latency_ms(self, phase: Phase, percent: int) -> float:
-        return percentile(self.list_latencies_ms(phase), percent)
+    def latency_ms(self, phase: Phase, percent: int, skipped_s: int = 0) -> float:
+        return percentile(self.list_latencies_ms(phase, skipped_s), percent)
 
     def wait_at_telegram_ms(self, percent: int) -> float:
         beside_flood = [guess for guess in self.guesses if guess.phase is Phase.FLOOD]

@@ -54,7 +54,7 @@ def schedule_runs(plans: Iterable[Plan], results: list[Result]) -> Iterator[Run]
 
 def _repeat_if_inconclusive(run: Run, results: list[Result]) -> Iterator[Run]:
     yield run
-    if results[-1].verdict is Status.INCONCLUSIVE:
+    if results[-1].is_worth_repeating:
         results.pop()
         yield Run(run.plan, _INCONCLUSIVE)
 

@@ -17,12 +17,13 @@ def test_default_compares_three_queues_and_then_floods_one_process() -> None:
 
 
 def test_variants_run_where_their_fault_shows_and_share_one_control() -> None:
-    plans = parse_options(["--variant", "fifo", "delayed", "throttled"]).plans
+    plans = parse_options(["--variant", "fifo", "delayed", "throttled", "no-shedding"]).plans
     assert [plan.name for plan in plans] == [
         "backlog-workers-polling-fifo-control",
         "backlog-workers-polling-fifo",
         "backlog-workers-polling-delayed",
         "guesses-up-polling-throttled",
+        "overload-up-polling-no-shedding",
     ]
 
 
@@ -48,7 +49,7 @@ def test_several_values_run_every_possible_combination() -> None:
     line = "--scenario all --setup up workers --via polling webhook -- --processes 2"
     options = parse_options(line.split())
     names = {plan.name for plan in options.plans}
-    assert len(names) == 50
+    assert len(names) == 54
     assert "miniapp-up-polling" not in names
     assert options.locust_arguments == ["--processes", "2"]
 
