@@ -20,10 +20,10 @@ _FULL_POLL: Final = 100
 """https://core.telegram.org/bots/api#getupdates"""
 _BURST: Final = 2_000
 """The queue counts as standing once this many updates in a row came in full polls."""
-_TRIAL_BURST: Final = 200
-"""Replaces ``_BURST`` for a chat that was shed until a moment ago."""
+_REPEAT_BURST: Final = 200
+"""Replaces ``_BURST`` for ``_REPEAT_WINDOW_MS`` after a chat's shedding has ended."""
 _SHEDDING_MS: Final = 5_000
-_TRIAL_MS: Final = 2_000
+_REPEAT_WINDOW_MS: Final = 2_000
 _CHAT_TEXTS_PER_SECOND: Final = 300
 _SENDER_TEXTS_PER_SECOND: Final = 2
 _MAX_CHATS: Final = 1_000
@@ -65,8 +65,8 @@ class Shedder:
     def shed(self, updates: Sequence[Json], now_ms: int) -> None:
         """Delete the flood's texts from a poll's raw updates. ``now_ms`` is monotonic.
 
-        A message without its text is cheap, and still tells how far the board has scrolled.
-        Telegram repeats a poll that was not stored. Its updates keep their first decision.
+        The message itself stays, because it still shows how far the board has scrolled.
+        If Telegram delivers an update again, it is treated as before and not counted twice.
         """
         fresh = [update for update in updates if update["update_id"] not in self._polled_ids]
         self._polled_ids = {update["update_id"] for update in updates}
@@ -105,12 +105,12 @@ class Shedder:
         return second
 
     def _detect_flood(self, chat_ref: int, second: _Second, now_ms: int) -> bool:
-        """Return whether a chat is being shed, and start that if it floods a standing queue."""
+        """Start shedding a chat if it floods a standing queue. Return whether it is being shed."""
         age_ms = now_ms - self._shed_since_ms.get(chat_ref, -math.inf)
         if age_ms < _SHEDDING_MS:
             return True
-        is_on_trial = age_ms < _SHEDDING_MS + _TRIAL_MS
-        burst = _TRIAL_BURST if is_on_trial else _BURST
+        was_just_shed = age_ms < _SHEDDING_MS + _REPEAT_WINDOW_MS
+        burst = _REPEAT_BURST if was_just_shed else _BURST
         if self._queued_in_a_row <= burst or second.sent <= _CHAT_TEXTS_PER_SECOND:
             return False
         self._shed_since_ms[chat_ref] = now_ms
@@ -119,6 +119,6 @@ class Shedder:
 
 
 def _could_be_guess(text: str) -> bool:
-    """Whether a text is anything but one of the bot's other commands. Parsing it costs too much."""
+    """Conversation counts as a possible guess, because parsing every text would be too slow."""
     command = find_command(text)
     return command is None or command.check is Check.GUESS
