@@ -17,6 +17,10 @@ _recent_warnings: Final = TTLCache[tuple[str, ...], None](maxsize=1_000, ttl=60)
 _log = structlog.get_logger(__name__)
 
 
+class UnreachableError(ConnectionError):
+    """This process can't connect to a server. Other processes may still be able to."""
+
+
 def retry_forever(
     is_transient: Callable[[BaseException], bool],
     log_event: str,

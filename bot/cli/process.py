@@ -55,6 +55,7 @@ class _Process:
         self._workers: WorkerPool | None = None
         self._updates: PartitionWorkers | None = None
         self._poller: Poller | None = None
+        self.reachability = self._client.reachability
         self.webhook: Webhook | None = None
         self.miniapp: ASGIApp | None = None
         self.parts: list[_Part] = []
@@ -64,13 +65,14 @@ class _Process:
         services = self._services
         signing_key = settings.signing_key if settings.public_url else None
         messenger = TelegramMessenger(services, self._client, signing_key)
-        self._workers = WorkerPool(services, messenger)
+        self._workers = WorkerPool(services, messenger, check_messenger=self.reachability.check)
         purger = Purger(
             services,
             is_redis_embedded=settings.redis_url is None,
             damaged_copy=settings.data_dir / valkey_files.COPY,
         )
-        self.parts += [self._workers, messenger, purger, MessageRemover(services, self._client)]
+        remover = MessageRemover(services, self._client)
+        self.parts += [self._workers, messenger, self.reachability, purger, remover]
 
     def add_bot(self, route: Route) -> None:
         """Add the webhook and the Mini App, or a poller if there is no public URL."""
@@ -139,7 +141,13 @@ async def serve_telegram(
             process.add_worker()
         if is_bot:
             process.add_bot(route)
-        health = Health(services, process.webhook, process.last_activity, settings.redis_replicas)
+        health = Health(
+            services,
+            process.webhook,
+            process.last_activity,
+            settings.redis_replicas,
+            process.reachability,
+        )
         services.heartbeat.list_events = health.list_events
         if settings.operator_chat is not None:
             await _check_operator_chat(telegram, settings.operator_chat)

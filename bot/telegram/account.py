@@ -6,14 +6,13 @@ from typing import Final
 import structlog
 from telegram import Bot
 from telegram.error import (
-    BadRequest,
-    NetworkError,
     RetryAfter,
     TelegramError,
 )
 from tenacity import retry_if_exception, stop_before_delay
 
 from bot.settings import Settings
+from bot.telegram.reachability import is_network_failure
 from bot.telegram.retries import attempt_call, retry_telegram
 
 _MAX_SETUP_S: Final = 15
@@ -62,5 +61,5 @@ async def configure_account(bot: Bot, settings: Settings, stop: asyncio.Event) -
 
 
 def _is_temporary(error: BaseException) -> bool:
-    """Whether Telegram may accept the same call later. ``BadRequest`` is a ``NetworkError``."""
-    return isinstance(error, RetryAfter | NetworkError) and not isinstance(error, BadRequest)
+    """Whether Telegram may accept the same call later."""
+    return isinstance(error, RetryAfter) or is_network_failure(error)

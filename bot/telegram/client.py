@@ -6,6 +6,7 @@ from bot.telegram.admins import ChatAdmins
 from bot.telegram.boards import RecentMessages
 from bot.telegram.members import Members
 from bot.telegram.rate_limiter import RateLimiter
+from bot.telegram.reachability import Reachability
 from bot.telegram.toasts import Toasts
 from engine.service.core.context import Services
 
@@ -16,6 +17,7 @@ class TelegramClient:
     def __init__(self, services: Services, bot: Bot, calls_per_second: int | None) -> None:
         self.bot = bot
         self.rate_limiter = RateLimiter(services.redis, calls_per_second)
+        self.reachability = Reachability(services.redis, bot)
         self.admins = ChatAdmins(services, bot)
         self.members = Members(services, bot)
         self.toasts = Toasts(services, bot)

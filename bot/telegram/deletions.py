@@ -27,7 +27,7 @@ from engine.service.core.tasks import BackgroundTasks, cancel_on_stop, repeat
 _NOTICE_MS: Final = 60_000
 _OLD_BOARD_MS: Final = 10_000
 """Players may still be tapping an old board, and Telegram refuses a press on a deleted message."""
-_RETRY_MS: Final = 60_000
+_RETRY_MS: Final = 20_000
 _CHECK_S: Final = 1
 _BATCH_SIZE: Final = 50
 _MAX_CONCURRENT_CHATS: Final = 50
@@ -69,6 +69,7 @@ class MessageRemover:
         self._services = services
         self._bot = client.bot
         self._rate_limiter = client.rate_limiter
+        self._reachability = client.reachability
         self._claim_due = services.redis.register_script(
             read_script("bot.telegram", "claim_deletions")
         )
@@ -84,6 +85,8 @@ class MessageRemover:
 
     async def _remove_due_messages(self) -> bool:
         """Start a task for each chat of a batch. Return whether more messages may be due."""
+        if self._reachability.is_cut_off:
+            return False
         now_ms = self._services.clock.now_ms()
         values = [now_ms, now_ms + _RETRY_MS, _BATCH_SIZE]
         claimed = await self._claim_due([redis_keys.DELETIONS], values)
@@ -135,7 +138,8 @@ class MessageRemover:
         https://core.telegram.org/bots/api#deletemessage
         """
         try:
-            await self._bot.delete_message(location.chat_ref, message_id)
+            async with self._reachability.watch_call():
+                await self._bot.delete_message(location.chat_ref, message_id)
         except BadRequest as error:
             if "can't be deleted" not in error.message:
                 raise

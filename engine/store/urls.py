@@ -36,7 +36,7 @@ _OPTIONS: Final = (
 """What asyncpg supports. It would send any other option to the server, which refuses it."""
 _PRIMARY_TARGETS: Final = ("any", "primary", "read-write")
 """The values of ``target_session_attrs`` that a primary satisfies."""
-_HOST_LIST: Final = re.compile(r"@([^@/?]+,[^@/?]+)(?=/[^@]*$)")
+_HOST_LIST: Final = re.compile(r"(?:(?<=@)|(?<=://))[^@/?]+,[^@/?]+(?=/[^@]*$)")
 
 
 def parse_database_url(address: str) -> sa.URL:
@@ -48,6 +48,9 @@ def parse_database_url(address: str) -> sa.URL:
     """
     url = _split_url(address.strip())
     options = {name: values[-1] for name, values in url.normalized_query.items()}
+    if len(url.normalized_query.get("host", ())) > 1:  # SQLAlchemy's spelling of a list
+        for name in options.keys() & {"host", "port"}:
+            options[name] = ",".join(url.normalized_query[name])
     if "ssl" in options:  # the spelling of SQLAlchemy, JDBC and Node.js
         mode = options.pop("ssl")
         options.setdefault("sslmode", {"true": "require", "false": "disable"}.get(mode, mode))
@@ -64,10 +67,10 @@ def parse_database_url(address: str) -> sa.URL:
 
 def _split_url(address: str) -> sa.URL:
     with suppress(ArgumentError, ValueError, KeyError):
-        url = sa.make_url(_HOST_LIST.sub("@", address))
+        url = sa.make_url(_HOST_LIST.sub("", address))
         hosts = _HOST_LIST.search(address)
         if hosts:  # SQLAlchemy reads only one host before the path
-            url = url.update_query_dict({"host": hosts[1]})
+            url = url.update_query_dict({"host": hosts[0]})
         driver = _DRIVERS[url.drivername.partition("+")[0]]
         if url.database and _is_usable(url):
             return url.set(drivername=driver)
@@ -101,3 +104,28 @@ def build_dsn(url: sa.URL) -> str:
     """Return a PostgreSQL URL for asyncpg, with its password and without ignored options."""
     supported = url.difference_update_query(find_ignored_options(url))
     return supported.set(drivername="postgresql").render_as_string(hide_password=False)
+
+
+def build_dsns(url: sa.URL) -> list[str]:
+    """Like ``build_dsn``, with one URL for each host of a list."""
+    hosts = _list_hosts(url)
+    ports = str(url.query.get("port") or os.environ.get("PGPORT", "")).split(",")
+    # asyncpg reports a list of ports that doesn't fit the hosts.
+    if len(hosts) == 1 or len(ports) not in {1, len(hosts)}:
+        return [build_dsn(url)]
+    dsns = []
+    for place, host in enumerate(hosts):
+        query = {**url.query, "host": host}
+        if len(ports) > 1:
+            query["port"] = ports[place]
+        of_host = sa.URL.create(url.drivername, url.username, url.password, database=url.database)
+        dsns.append(build_dsn(of_host.set(query=query)))
+    return dsns
+
+
+def _list_hosts(url: sa.URL) -> list[str]:
+    """Each host may have a port. The sources are in asyncpg's order."""
+    if url.host and url.port:
+        return f"{url.host}:{url.port}".split(",")
+    hosts = url.host or url.query.get("host") or os.environ.get("PGHOST", "")
+    return str(hosts).split(",")

@@ -24,6 +24,7 @@ class Proxy:
     def __init__(self, server: Path | int) -> None:
         self.server = server
         self.port = 0
+        self._is_silent = False
         self._links: dict[asyncio.Task[None], Link] = {}
 
     async def __aenter__(self) -> Self:
@@ -62,10 +63,24 @@ class Proxy:
             link.passes_requests = only_answers
             link.passes_answers = False
 
+    def silence(self) -> None:
+        """Drop all bytes of open and new connections, as if the network had failed."""
+        self._is_silent = True
+        self.stall()
+
+    async def restore(self) -> None:
+        """End ``refuse`` or ``silence``. Silent connections have lost bytes, so they are reset."""
+        self._is_silent = False
+        self.cut()
+        if not self._listener.is_serving():
+            await self.listen()
+
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         task = asyncio.current_task()
         assert task is not None
         link = self._links[task] = Link(writer)
+        if self._is_silent:
+            self.stall()
         writers = [writer]
         try:
             server_reader, server_writer = await self._connect()

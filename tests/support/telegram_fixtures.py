@@ -47,7 +47,10 @@ def run_bot(
     migrated_database_url: str,
     monkeypatch: pytest.MonkeyPatch,
 ) -> RunBot:
-    """A context manager that runs the bot and workers in this process, like ``codemojex up``."""
+    """A context manager that runs the bot and workers in this process, like ``codemojex up``.
+
+    Its arguments change settings. With ``is_bot=False``, it is like ``codemojex worker``.
+    """
     # Publishing the menus in all languages takes 60 calls.
     monkeypatch.setattr("bot.telegram.profile.TRANSLATIONS", {ENGLISH: TRANSLATIONS[ENGLISH]})
     monkeypatch.setattr("bot.telegram.inbound.route._TRIAL_POLL_S", 0)
@@ -55,10 +58,10 @@ def run_bot(
     monkeypatch.setattr(startup, "open_services", with_fixed_seed)
 
     @asynccontextmanager
-    async def run(**changes: Any) -> AsyncIterator[Settings]:
+    async def run(*, is_bot: bool = True, **changes: Any) -> AsyncIterator[Settings]:
         database = {"database_url": SecretStr(migrated_database_url)}
         settings = make_settings(telegram, **database | changes)
-        serve = partial(serve_telegram, settings, redis_url, is_bot=True, is_worker=True)
+        serve = partial(serve_telegram, settings, redis_url, is_bot=is_bot, is_worker=True)
         async with running(serve):
             yield settings
 

@@ -205,8 +205,9 @@ class TimesByLoad(dict[str, TimeCounts]):
 
 @dataclass(slots=True)
 class Processes:
-    """The sum of all records: running processes by role, and recent events and counts."""
+    """The sum of all records: running processes, also by role, and recent events and counts."""
 
+    count: int = 0
     roles: Counter[str] = field(default_factory=Counter)
     events: set[str] = field(default_factory=set)
     scored: Counter[str] = field(default_factory=Counter)
@@ -222,6 +223,7 @@ class Processes:
             self.rejections.update(counts)
         if now_ms - record.written_ms > _MINUTE_MS:  # the process has ended
             return
+        self.count += bool(record.roles)
         self.roles.update(record.roles)
         self.scored.update(record.scored)
         self.guess_times.add(record.guess_times)
