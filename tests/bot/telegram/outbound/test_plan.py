@@ -1,0 +1,145 @@
+"""What a room's next call carries."""
+
+from dataclasses import dataclass, replace
+from typing import Final
+
+import pytest
+
+from bot.telegram.outbound.plan import BoardPosition, Call, plan_call
+from bot.telegram.rate_limiter import Priority
+from engine.game.messages import (
+    AdminAction,
+    BoardUpdate,
+    Digest,
+    GuessResult,
+    Handling,
+    HelpPage,
+    Leaderboard,
+    Message,
+    OutgoingMessage,
+    Reason,
+    Refusal,
+    ScoredGuess,
+    SettingsMenu,
+    Winner,
+)
+from engine.game.model import Room, Round
+from engine.game.settings import MenuPage, Setting
+from engine.ids import MessageId, RoundId
+from engine.service.core.context import Services
+from engine.service.core.directory import register_room
+from testbed.room import Room as Players
+from tests.support.samples import OVER, PLAYER, ROUND
+
+BOARD_ID: Final = 100
+SCORE: Final = GuessResult(ScoredGuess(OVER.secret, 200, "Ana", PLAYER), "scored", round=ROUND.id)
+PAUSED: Final = AdminAction("paused", "Ana")
+
+
+@dataclass(frozen=True, slots=True)
+class LastMinute(Message):
+    """A new notice, as a contributor would add it. Without a ``kind``, it is not registered."""
+
+    round: RoundId
+    handling = Handling.NOTICE
+
+
+@pytest.fixture
+async def room(services: Services) -> Room:
+    """A group whose board shows ``ROUND``."""
+    stored = await register_room(services, Players(services).location)
+    return replace(stored, board_message=BOARD_ID, board_round=ROUND.id)
+
+
+def plan(
+    room: Room,
+    *contents: Message,
+    open_round: Round | None = ROUND,
+    below: int = 1,
+    age_ms: int = 0,
+    is_typed: bool = True,
+) -> Call:
+    messages = []
+    for number, content in enumerate(contents, BOARD_ID + 1):
+        reply_to = number if is_typed else None
+        messages.append(OutgoingMessage(MessageId(str(number)), room.chat, 0, content, reply_to))
+    return plan_call(room, open_round, messages, BoardPosition(below, age_ms))
+
+
+def test_kind_of_message_must_declare_its_handling() -> None:
+    with pytest.raises(TypeError, match="Forgetful needs a handling"):
+        type("Forgetful", (Message,), {"kind": "forgetful"})
+
+
+def test_new_notice_is_merged_deleted_and_dropped_after_its_round(room: Room) -> None:
+    notice = LastMinute(ROUND.id)
+    call = plan(room, notice, PAUSED)
+    assert (call.shows, call.is_notice) == ([notice, PAUSED], True)
+    late = plan(room, notice, open_round=None)
+    assert not late.shows
+    assert len(late.settled) == 1
+
+
+def test_reveal_goes_first_and_replaces_the_board_of_its_round(room: Room) -> None:
+    reveal = replace(OVER, round=ROUND.id)
+    call = plan(room, SettingsMenu(), SCORE, reveal, open_round=None)
+    assert (call.shows, call.priority, call.changes_board) == ([reveal], Priority.REVEAL, True)
+    assert [each.content for each in call.skipped] == [SCORE]
+    assert call.must_arrive == call.messages
+    assert not plan(room, OVER).changes_board, "the board already shows the next round"
+
+
+def test_menu_shows_its_newest_page_and_shares_its_message_with_nothing(room: Room) -> None:
+    newest = SettingsMenu(MenuPage(Setting.SIZE), message_id=50)
+    call = plan(room, PAUSED, SettingsMenu(message_id=50), SettingsMenu(), newest)
+    assert (call.shows, call.edits, len(call.messages)) == (newest, 50, 2)
+
+
+@pytest.mark.parametrize(
+    ("is_typed", "below", "age_ms", "edits"),
+    [
+        (True, 1, 0, BOARD_ID),
+        (True, 2, 0, None),
+        (False, 2, 20_000, BOARD_ID),
+        (False, 3, 19_999, BOARD_ID),
+        (False, 3, 20_000, None),
+    ],
+)
+def test_groups_board_is_edited_unless_it_must_move_down(
+    room: Room, *, is_typed: bool, below: int, age_ms: int, edits: int | None
+) -> None:
+    call = plan(room, SCORE, is_typed=is_typed, below=below, age_ms=age_ms)
+    assert (call.shows, call.edits, call.is_silent) == (ROUND, edits, True)
+
+
+def test_request_for_a_young_board_is_pointed_to_it(room: Room) -> None:
+    assert plan(room, BoardUpdate(is_new=True)).shows == [Refusal(Reason.BOARD_ABOVE)]
+    assert plan(room, BoardUpdate(is_new=True), age_ms=20_000).shows == ROUND
+
+
+def test_oldest_message_decides_between_a_due_board_and_texts(room: Room) -> None:
+    assert plan(room, SCORE, PAUSED, below=2).shows == ROUND
+    assert plan(room, PAUSED, SCORE, below=2).shows == [PAUSED]
+
+
+def test_guess_under_another_channel_post_gets_its_own_reply(room: Room) -> None:
+    elsewhere = replace(SCORE, commented_post=7)
+    call = plan(room, elsewhere, PAUSED)
+    assert (call.shows, call.reply_to) == ([elsewhere], BOARD_ID + 1)
+
+
+def test_lines_are_merged_with_all_versions_of_one_page(room: Room) -> None:
+    newer = Leaderboard(all_time=(Winner(1, "Ana", 3),))
+    call = plan(room, Leaderboard(), HelpPage("rules"), PAUSED, newer)
+    assert (call.shows, call.is_notice) == ([Leaderboard(), PAUSED, newer], False)
+
+
+def test_digest_is_a_silent_bulk_notification(room: Room) -> None:
+    call = plan(room, Digest(21_000, 0, (), 0))
+    assert (call.priority, call.is_silent, call.reply_to) == (Priority.DIGEST, True, None)
+
+
+def test_board_without_a_round_is_removed_without_a_call(room: Room) -> None:
+    call = plan(room, BoardUpdate(), open_round=None)
+    assert not call.shows
+    assert call.changes_board

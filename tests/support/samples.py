@@ -1,0 +1,39 @@
+"""A round and a reveal, for tests that need no servers."""
+
+from engine.game.messages import PlayerSummary, RoundOver
+from engine.game.model import Round
+from engine.game.rules import SIZES
+from engine.game.themes import THEMES
+from engine.ids import PlayerId, RoomId, RoundId
+
+FRUITS = THEMES["fruits"]
+ROUND = Round(
+    id=RoundId("GAM00000000001"),
+    room=RoomId("ROM00000000001"),
+    number=1,
+    size=SIZES["easy"],
+    theme=FRUITS,
+    keyboard=FRUITS.codes[:8],  # 🍎 🍐 🍊 🍋 🍌 🍉 🍇 🍓
+    secret=FRUITS.codes[:4],
+    nonce="",
+    commitment="",
+    opened_ms=0,
+    minutes=10,
+    deadline_ms=600_000,
+    remaining_ms=0,
+)
+PLAYER = PlayerId("PLR00000000001")
+OVER = RoundOver(
+    reason="cracked",
+    winner="Mira",
+    secret=("🍎", "🍐", "🍊", "🍋"),
+    codes=("0000", "0100", "0200", "0300"),
+    nonce="00112233445566778899aabbccddeeff",
+    commitment="318ee9",
+    guesses=9,
+    duration_ms=240_000,
+    players=(PlayerSummary("Mira", 3, 400), PlayerSummary("Ben", 6, 360)),
+    next_size="normal",
+    player_count=2,
+    round=RoundId("RND00000000001"),
+)
