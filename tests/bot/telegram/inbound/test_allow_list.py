@@ -31,7 +31,7 @@ def test_only_possible_guesses_are_kept(
     ("text", "kept"),
     [
         ("/pause@Our_Bot I am at the doctor", "/pause@Our_Bot _"),
-        ("/newgame  Easy\n10 for Ben", "/newgame Easy 10 _"),
+        ("/newgame  Easy\n10 for Ben", "/newgame easy 10 _"),
         ("/pause 30 for lunch", "/pause 30 _"),
         ("/pause at the doctor for 2 hours", "/pause for 2 hours _"),
         ("/daily 9 is when I wake up", "/daily _"),

@@ -168,7 +168,7 @@ async def test_pause_without_a_round_must_be_addressed_to_us(room: Room) -> None
         ("/resume in 5 minutes", Reason.EXTRA_WORDS),
         ("/endgame at 6", Reason.EXTRA_WORDS),
         ("/ignore for an hour", Reason.EXTRA_WORDS),
-        ("/newgame 2 hours", Reason.UNKNOWN_OPTION),
+        ("/newgame 5 pm", Reason.UNKNOWN_OPTION),
         ("/newgame 1 30", Reason.UNKNOWN_OPTION),
         ("/newgame easy classic", Reason.UNKNOWN_OPTION),
         ("/settings UTC +3", Reason.BAD_TIME_ZONE),
