@@ -106,6 +106,12 @@ class Inspector:
         )
         return sum(counts)
 
+    async def count_due_jobs(self, within_ms: int) -> int:
+        """Count the scheduled jobs that become due within this time."""
+        until_us = await self.now_us() + within_ms * 1_000
+        (count,) = await self._server.run(("ZCOUNT", f"{self._prefix}schedule", "-inf", until_us))
+        return int(count)
+
     async def browse(
         self, state: State, group: str | None = None, count: int = 100
     ) -> list[Record]:
