@@ -27,7 +27,7 @@ from aiogram.utils.keyboard import InlineKeyboardBuilder
 
 _EMOJI: Final = list("🐶🐱🐭🐹🐰🦊🐻🐼🐨🐯🦁🐮")
 _PLACES: Final = 5
-_TITLE: Final = "<b>Find the code!</b>"
+_TITLE: Final = "🧩 Round 1 · Find 5 different emoji, in order."
 _SCHEMA: Final = """
 PRAGMA journal_mode = WAL;
 CREATE TABLE rounds (chat INTEGER PRIMARY KEY, secret, board);

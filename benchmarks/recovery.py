@@ -19,7 +19,7 @@ from engine.store.database import DATABASE_ERRORS, Database
 from engine.store.tables import rounds
 from testbed.fake_telegram import Chat, FakeTelegram
 from testbed.installation import Installation
-from testbed.rounds import open_database, read_round, start_round
+from testbed.rounds import open_database, read_round, start_round, wait_for_score
 from testbed.servers.proxy import Proxy
 from testbed.waiting import wait_until
 
@@ -70,7 +70,7 @@ async def _guess_during_silence(chat: Chat, guess: str, proxy: Proxy, url: str) 
             await sql.execute(text("SELECT id FROM rounds FOR NO KEY UPDATE"))
             proxy.stall()
             await chat.send(chat.owner, guess)
-            wait_s = await _time(chat.wait_for("%👑"))
+            wait_s = await _time(wait_for_score(chat))
             await other_worker.close()
     return wait_s
 
@@ -85,7 +85,7 @@ async def _guess_beside_lock(settings: Settings, chat: Chat, guess: str) -> dict
         await sql.execute(select(rounds).where(rounds.c.id == locked.id).with_for_update())
         for other, wrong in zip(others, wrong_guesses, strict=True):
             await asyncio.gather(chat.send(chat.owner, guess), other.send(chat.owner, wrong))
-            waits_s.append(await _time(other.wait_for("%👑")))
+            waits_s.append(await _time(wait_for_score(other)))
     return {_LOCK: waits_s[0], _LOCK_LATER: max(waits_s[1:])}
 
 

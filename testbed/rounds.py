@@ -1,39 +1,64 @@
 """Plays rounds in a simulated chat, and reads their secret codes from the bot's database."""
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from itertools import takewhile
+from typing import Final
 
 from bot.settings import Settings
+from bot.telegram import callback_data
 from bot.telegram.keyboards import IN_CODE_SIGN, RULED_OUT_SIGN
 from engine.game.model import Round
+from engine.ids import RoundId
 from engine.store import rooms, rounds
 from engine.store.database import Database
 from engine.store.statements import Connection
 from testbed.fake_telegram import Chat, Message, User
-from testbed.waiting import TIMEOUT_S
+from testbed.waiting import TIMEOUT_S, wait_until
+
+_BOARD_TITLE: Final = re.compile("🧩 .* · ")
 
 
 async def start_round(
     bot: Settings, chat: Chat, user: User, words: str = "", *, topic: int = 0
 ) -> tuple[str, str]:
     """Start a round, and return a right guess and a wrong one."""
-    boards = len([sent for sent in chat.sent if "I hid a code" in sent.text])
+    earlier_rounds = {None, *map(find_round_id, chat.messages.values())}
+
+    def has_new_board() -> bool:
+        return any(find_round_id(board) not in earlier_rounds for board in live_boards(chat))
+
     await chat.send(user, f"/newgame {words}".strip(), topic=topic)
-    await chat.wait_for("I hid a code", boards + 1)
+    await wait_until(has_new_board, "the new round has a board")
     round_ = await read_round(bot, chat, topic)
     emoji = round_.theme.emoji_of(round_.secret)
     return "".join(emoji), "".join(reversed(emoji))
 
 
+def is_board(text: str) -> bool:
+    """Whether a text is the board of a round or a daily, in any language and also when paused."""
+    return _BOARD_TITLE.match(text) is not None
+
+
+def find_round_id(message: Message) -> RoundId | None:
+    """Return the round of a board with keys, or None for any other message."""
+    if not message.keyboard:
+        return None
+    action = callback_data.decode(message.keyboard[0][0].get("callback_data", ""))
+    return action.round_id if isinstance(action, callback_data.AddEmoji) else None
+
+
 def live_boards(chat: Chat) -> list[Message]:
-    """Return the messages that have a round's buttons."""
-    return [
-        message
-        for message in chat.messages.values()
-        if not message.is_deleted and "Guess" in message.labels
-    ]
+    """Return the boards that are not deleted."""
+    shown = [message for message in chat.messages.values() if not message.is_deleted]
+    return [message for message in shown if is_board(message.text)]
+
+
+async def wait_for_score(chat: Chat, count: int = 1) -> Message:
+    """Wait until ``count`` boards or edits have shown a best guess, and return the last."""
+    return await chat.wait_for("%👑", count)
 
 
 def list_keys(board: Message) -> list[str]:

@@ -170,7 +170,7 @@ class _ChatCheck:
                 await self._bot.delete_message(chat.id, message.message_id)
             self._report.ok("deleted the board")
 
-    def _build_keyboard(self, renderer: Renderer, board: Board) -> InlineKeyboardMarkup:
+    def _build_keyboard(self, renderer: Renderer, board: Board) -> InlineKeyboardMarkup | None:
         room_id = RoomId(ROOM + _INVALID_ID)
         miniapp_url = None
         if self._settings.public_url and self._bot.bot.has_main_web_app:

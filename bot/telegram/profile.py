@@ -14,7 +14,7 @@ from telegram.error import BadRequest, Forbidden
 
 from bot.commands import Command, Menu, Query, list_commands
 from bot.telegram.retries import retry_telegram
-from bot.texts.translations import ENGLISH, TRANSLATIONS
+from bot.texts.translations import ENGLISH, TRANSLATIONS, strip_code_tags
 
 _COMMANDS_BY_SCOPE: Final[dict[str, list[Command | Query]]] = {
     BotCommandScope.DEFAULT: list_commands(Menu.PLAYERS),
@@ -76,7 +76,7 @@ class BotProfile:
 def _build_menu(scope: str, language: str) -> list[BotCommand]:
     sentences = TRANSLATIONS[language]
     names = [command.name for command in _COMMANDS_BY_SCOPE[scope]]
-    return [BotCommand(name, sentences[f"command_{name}"]) for name in names]
+    return [BotCommand(name, strip_code_tags(sentences[f"command_{name}"])) for name in names]
 
 
 async def _publish_text(

@@ -1,28 +1,34 @@
 """Renders the daily: a player's board and result, and a group's standings and digest."""
 
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Sequence
 from itertools import groupby
 from typing import Final
 
 from bot.texts.names import name_html
+from bot.texts.settings_menu import render_pause
 from bot.texts.translator import Translator, code
 from engine.game import days, streaks
 from engine.game.messages import DailyFinished, DailyStandings, Digest, ScoredGuess
 from engine.game.rules import DAILY, FULL_PLACE, STEP, Mark, Size
 from engine.service.play.views import Board
 
-_SYMBOLS: Final = {Mark.IN_PLACE: "🟩", Mark.ELSEWHERE: "🟡", Mark.ABSENT: "✖️"}
+_SYMBOLS: Final = {Mark.IN_PLACE: "🟩", Mark.ELSEWHERE: "🟡", Mark.ABSENT: "❌"}
 """They differ by shape too, for players who can't tell the colours apart."""
+_ROW_OF_MARKS: Final = re.compile(f"[{''.join(_SYMBOLS.values())}]{{2}}")
 
 
 def draw_marks(marks: Iterable[Mark]) -> str:
     return code(_SYMBOLS[mark] for mark in marks)
 
 
-def draw_marks_beside(emoji: Iterable[str], marks: Iterable[Mark]) -> str:
-    """Draw each emoji with its mark, joined so that no line breaks between them."""
-    pairs = [f"{each}\u2060{_SYMBOLS[mark]}" for each, mark in zip(emoji, marks, strict=True)]
-    return code(" ".join(pairs))
+def has_marks(line: str) -> bool:
+    return _ROW_OF_MARKS.search(line) is not None
+
+
+def join_blocks(*blocks: Sequence[str]) -> str:
+    """Join lines, with a blank line between two blocks. Empty blocks are left out."""
+    return "\n\n".join("\n".join(block) for block in blocks if block)
 
 
 def render_marked_guess(translator: Translator, guess: ScoredGuess) -> str:
@@ -35,31 +41,28 @@ def render_board(translator: Translator, board: Board, day: int) -> str:
     """The task stays on the board, because it sets the width of the buttons."""
     title = f"🧩 <b>{render_title(translator, day)}</b>"
     size = board.size
-    task = translator.text("daily_task", places=size.places, emoji_count=size.emoji)
-    if not board.latest:
-        lines = [
-            f"{title} · {translator.text('guesses', size.max_guesses)}",
-            task,
-            translator.text("daily_marks"),
-            "",
-            translator.text("daily_empty"),
-        ]
+    task = translator.text("board_task", places=size.places)
+    if board.latest:
+        progress = translator.text("daily_progress", number=board.guesses, total=size.max_guesses)
+        head = [f"{title} · {progress}", task]
+    else:
+        progress = translator.text("guesses", size.max_guesses)
+        head = [f"{title} · {progress}", task, translator.text("daily_empty")]
         if translator.guess_by != "letters":  # a terminal shows it where players type
-            lines.append(translator.text("how_to_guess_message", places=size.places))
-        return "\n".join(lines)
-    progress = translator.text("daily_progress", number=board.guesses, total=size.max_guesses)
-    lines = [f"{title} · {progress}", task]
-    lines += [render_marked_guess(translator, guess) for guess in board.latest]
-    if translator.guess_by == "letters":
-        lines += list_ruled_out(translator, board)
-    return "\n".join(lines)
+            head.append(translator.text("how_to_guess_message", places=size.places))
+    pairs = [[render_marked_guess(translator, guess)] for guess in board.latest]
+    ending = [*list_remarks(translator, board), translator.text("marks_legend")]
+    return join_blocks(head, *pairs, ending)
 
 
-def list_ruled_out(translator: Translator, board: Board) -> list[str]:
-    """Return the line for a terminal, which has no keys to show this."""
-    if not board.ruled_out:
-        return []
-    return [translator.text("ruled_out", emoji=code(board.ruled_out))]
+def list_remarks(translator: Translator, board: Board) -> list[str]:
+    """Return the line about a pause and, in a terminal, the emoji that are ruled out."""
+    remarks = []
+    if board.ruled_out and translator.guess_by == "letters":
+        remarks.append(translator.text("ruled_out", emoji=code(board.ruled_out)))
+    if board.pause is not None:
+        remarks.append(render_pause(translator, board.pause))
+    return remarks
 
 
 def render_title(translator: Translator, day: int) -> str:
@@ -88,8 +91,8 @@ def render_finished(translator: Translator, over: DailyFinished) -> str:
             f"🏁 {translator.text('daily_missed', number=number)}",
             translator.text("secret_was", code=code(over.secret)),
         ]
-    lines.append("")
-    lines += [render_marked_guess(translator, guess) for guess in over.guesses]
+    for guess in over.guesses:
+        lines += ["", render_marked_guess(translator, guess)]
     record = over.record
     lines += ["", translator.text("daily_record", played=record.played, solved=record.solved)]
     if record.streak > 1:

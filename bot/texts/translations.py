@@ -11,7 +11,9 @@ from babel import Locale
 
 ENGLISH: Final = "en"
 _PLACEHOLDER: Final = re.compile(r"\{\{(\w+)\}\}")
-_COMMAND: Final = re.compile(r"(?<!\S)/[a-z]+(?: [A-Za-z0-9][A-Za-z0-9/_]*)*")
+_COMMAND: Final = re.compile(r"<code>/.*?</code>|(?<!\S)/[a-z]+")
+"""An example with arguments stands in ``<code>``, or a tap would send the command without them."""
+_CODE_TAG: Final = re.compile(r"</?code>")
 
 Sentences = Mapping[str, str]
 """Sentences by key. Their placeholders are written as ``str.format`` expects them."""
@@ -32,6 +34,11 @@ def isolate_command(command: str) -> str:
     U+200E won't do: Telegram drops a U+200F before it, and the whole line then runs left to right.
     """
     return f"\u2066{command}\u2069"
+
+
+def strip_code_tags(sentence: str) -> str:
+    """Prepare a sentence for a place without HTML, such as a toast or the command menu."""
+    return _CODE_TAG.sub("", sentence)
 
 
 def _read_translations() -> Mapping[str, Sentences]:

@@ -76,7 +76,6 @@ class Translator:
             "full": self._render_worth(FULL_PLACE, size.places),
             "near": self._render_worth(FULL_PLACE - STEP, size.places),
             "far": self._render_worth(FULL_PLACE - 2 * STEP, size.places),
-            "total": self.render_score(size.full_score, size.places),
         }
 
     def render_countdown(self, at_ms: int, remaining_ms: int) -> str:

@@ -16,7 +16,7 @@ from demo.chat import list_visible
 from engine.game.model import Round
 from testbed.browser import open_browser
 from testbed.fake_telegram import Chat, FakeTelegram, Message, User
-from testbed.rounds import read_round, start_round, tap
+from testbed.rounds import live_boards, read_round, start_round, tap
 from testbed.waiting import wait_until
 from tests.bot.telegram.guessing import choose, open_menu
 from tests.bot.telegram.phone import BIG, SMALL, Screen, show_chat
@@ -131,7 +131,7 @@ async def photograph_round(
     welcome = await group.wait_for(renderer.text("welcome"))
     group.delete(welcome)
     await group.send(viewer, "/newgame normal fruits")
-    await group.wait_for(renderer.text("board_empty"))
+    await wait_until(lambda: live_boards(group), "the round has a board")
     round_ = await read_round(bot, group)
     guesses = make_guesses(round_)
     one, two, three, four, five = round_.theme.emoji_of(round_.secret)

@@ -10,7 +10,7 @@ from engine.service.core.heartbeat import read_processes
 from engine.service.core.metrics import RoomLoad
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
 from testbed.room import Room, score_all
-from testbed.rounds import read_round, start_round, tap
+from testbed.rounds import read_round, start_round, tap, wait_for_score
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot, wait_until_idle
 from tests.bot.telegram.guessing import hold_messages
@@ -29,7 +29,7 @@ async def test_slow_response_shows_in_the_quiet_answer_time(
         _, wrong = await start_round(bot, group, ana)
         telegram.faults.append(Fault(chat=group, delay_ms=400))
         await group.send(ana, wrong)
-        await group.wait_for("%👑")
+        await wait_for_score(group)
     processes = await read_processes(redis)
     assert processes.answer_times[RoomLoad.QUIET].p95_ms >= 400
 
@@ -68,7 +68,7 @@ async def test_answer_is_backlogged_during_a_429_and_quiet_after_it(
         right, wrong = await start_round(bot, group, ana)
         telegram.faults.append(Fault(chat=group, retry_after_s=1))
         await group.send(ana, wrong)
-        await group.wait_for("%👑")
+        await wait_for_score(group)
         await group.send(ana, right)
         await group.wait_for("cracked it")
     assert await count_answers(redis) == {"backlogged": 1, "quiet": 1}
@@ -88,7 +88,7 @@ async def test_answers_are_quiet_while_telegram_refuses_all_chats(
                 telegram.faults.append(Fault(chat=group, retry_after_s=1))
                 await group.send(ana, wrong)
         for group in groups:
-            await group.wait_for("%👑")
+            await wait_for_score(group)
     assert await count_answers(redis) == {"backlogged": 19, "quiet": 5}, "19 may be in slow mode"
 
 
@@ -151,5 +151,5 @@ async def test_unconfirmed_answer_is_not_timed(
         _, wrong = await start_round(bot, group, ana)
         telegram.faults.append(Fault(chat=group, times=9, drops=True))
         await group.send(ana, wrong)
-        await group.wait_for("%👑")
+        await wait_for_score(group)
     assert await count_answers(redis) == {}

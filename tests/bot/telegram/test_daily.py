@@ -28,7 +28,7 @@ async def test_member_solves_the_code_alone_and_the_group_sees_no_spoiler(
     secret = daily.theme.emoji_of(daily.secret)
     absent = min(set(daily.theme.emoji_of(daily.keyboard)) - set(secret))
     toast = await tap(private, ben, secret[1], absent, *secret[2:], "Guess")
-    marks = "🟡✖️🟩🟩🟩"
+    marks = "🟡❌🟩🟩🟩"
     assert marks in toast
     board = await private.wait_for("1 of 6 guesses")
     assert marks in board.text

@@ -6,7 +6,7 @@ from sqlalchemy import make_url
 
 from engine.store.postgres import SERVER_SETTINGS
 from testbed.fake_telegram import Chat, User
-from testbed.rounds import start_round
+from testbed.rounds import start_round, wait_for_score
 from testbed.servers.postgres import PostgresServer
 from testbed.servers.proxy import Proxy
 from tests.bot.running import RunBot
@@ -28,5 +28,5 @@ async def test_guess_is_answered_although_a_silent_connection_locks_its_round(
             await other_worker.execute("BEGIN; SELECT id FROM rounds FOR NO KEY UPDATE")
             proxy.stall()
             await group.send(ana, wrong)
-            await group.wait_for("%👑")
+            await wait_for_score(group)
             other_worker.terminate()

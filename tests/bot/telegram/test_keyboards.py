@@ -1,6 +1,7 @@
 from dataclasses import replace
 
 import pytest
+from redis.asyncio import Redis
 
 from bot.settings import Settings
 from bot.telegram.keyboards import build_board_keyboard
@@ -9,6 +10,8 @@ from engine.game.rules import ALL_SIZES
 from engine.ids import RoomId
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.rounds import read_round, start_round
+from testbed.waiting import wait_until
+from tests.bot.telegram.guessing import hold_messages
 from tests.bot.texts.boards import build_empty_board
 
 _ROOM = RoomId("ROM00000000001")
@@ -20,7 +23,9 @@ _ROOM = RoomId("ROM00000000001")
 )
 def test_keys_are_spread_evenly_with_at_most_six_in_a_row(size: str, widths: list[int]) -> None:
     board = build_empty_board(ALL_SIZES[size])
-    *keys, tools = build_board_keyboard(Renderer(), _ROOM, board, "https://a").inline_keyboard
+    keyboard = build_board_keyboard(Renderer(), _ROOM, board, "https://a")
+    assert keyboard is not None
+    *keys, tools = keyboard.inline_keyboard
     assert [len(row) for row in keys] == widths
     assert tuple(key.text for row in keys for key in row) == board.keyboard
     assert [tool.text for tool in tools] == ["⌫", "Guess", "Mine", "Rules", "App"]
@@ -28,7 +33,9 @@ def test_keys_are_spread_evenly_with_at_most_six_in_a_row(size: str, widths: lis
 
 def test_keys_have_a_sign_for_what_is_known_and_no_colour_of_a_mark() -> None:
     board = replace(build_empty_board(ALL_SIZES["easy"]), ruled_out=("🍎",), in_code=("🍐",))
-    keys = build_board_keyboard(Renderer(), _ROOM, board, None).inline_keyboard[0][:3]
+    keyboard = build_board_keyboard(Renderer(), _ROOM, board, None)
+    assert keyboard is not None
+    keys = keyboard.inline_keyboard[0][:3]
     assert [(key.text, key.style) for key in keys] == [
         ("🍎✕", None),
         ("🍐✓", "primary"),
@@ -36,8 +43,30 @@ def test_keys_have_a_sign_for_what_is_known_and_no_colour_of_a_mark() -> None:
     ]
 
 
-async def test_welcome_daily_and_reveal_offer_to_add_the_bot_to_a_group(
-    telegram: FakeTelegram, bot: Settings, group: Chat, ana: User
+@pytest.mark.usefixtures("bot")
+async def test_merged_answers_keep_all_their_buttons(
+    telegram: FakeTelegram, redis: Redis, ana: User
+) -> None:
+    private = telegram.private(ana)
+    await private.send(ana, "/start")
+    await private.wait_for("Welcome")
+    async with hold_messages(telegram, redis):
+        for text in ("/deleteme", "please", "please"):
+            await private.send(ana, text)
+    await wait_until(lambda: len(private.sent) == 2, "one message answers all three")
+    assert private.sent[-1].message.labels == ["Delete my data", "▶ Play", "The rules"]
+
+
+async def test_groups_reveal_has_one_row_so_that_late_taps_on_keys_hit_nothing(
+    bot: Settings, group: Chat, ana: User
+) -> None:
+    right, _ = await start_round(bot, group, ana)
+    await group.send(ana, right)
+    assert len((await group.wait_for("cracked it")).keyboard) == 1
+
+
+async def test_welcome_daily_and_private_reveal_offer_to_add_the_bot_to_a_group(
+    telegram: FakeTelegram, bot: Settings, ana: User
 ) -> None:
     private = telegram.private(ana)
     await private.send(ana, "/start")
@@ -47,9 +76,9 @@ async def test_welcome_daily_and_reveal_offer_to_add_the_bot_to_a_group(
     daily = await read_round(bot, private)
     await private.send(ana, "".join(daily.theme.emoji_of(daily.secret)))
     result = await private.wait_for("with your first guess!")
-    right, _ = await start_round(bot, group, ana)
-    await group.send(ana, right)
-    reveal = await group.wait_for("cracked it")
+    right, _ = await start_round(bot, private, ana)
+    await private.send(ana, right)
+    reveal = await private.wait_for("cracked it!")
     url = f"https://t.me/{telegram.bot.username}?startgroup=play"
     for message in (welcome, result, reveal):
         assert [{"text": "👥 Add to a group", "url": url}] in message.keyboard, "in its own row"

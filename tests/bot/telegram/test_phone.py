@@ -15,7 +15,7 @@ from engine.game.rules import SIZES
 from engine.ids import RoomId
 from engine.service.play.views import Board
 from testbed.browser import open_browser
-from testbed.fake_telegram import Chat, Message, User
+from testbed.fake_telegram import Chat, FakeTelegram, Message, User
 from testbed.fake_telegram.text import parse_html
 from tests.bot.telegram.phone import BIG, SMALL, show_chat
 from tests.bot.texts.boards import build_boards, build_empty_board
@@ -67,13 +67,14 @@ def create_bot_message(chat: Chat, html: str) -> Message:
 
 def create_board(chat: Chat, board: Board, renderer: Renderer) -> Message:
     keyboard = build_board_keyboard(renderer, RoomId("ROM00000000000"), board, "https://a")
+    assert keyboard is not None
     message = create_bot_message(chat, renderer.render_board(board))
     message.keyboard = [[key.to_dict() for key in row] for row in keyboard.inline_keyboard]
     return message
 
 
-async def test_board_keeps_its_size_and_no_label_is_cut(page: Page, group: Chat, ana: User) -> None:
-    """A change of size moves the buttons while players tap."""
+async def test_board_keeps_its_width_and_its_labels(page: Page, group: Chat, ana: User) -> None:
+    """A change of width moves the buttons while players tap."""
     await skip_without_roboto(page)
     for language, size in product(TRANSLATIONS, SIZES.values()):
         boards = [create_board(group, board, Renderer(language)) for board in build_boards(size)]
@@ -81,9 +82,20 @@ async def test_board_keeps_its_size_and_no_label_is_cut(page: Page, group: Chat,
         for screen in (SMALL, BIG):
             await show_chat(page, boards, ana, screen)
             assert len(set(await measure(page, "section", "width"))) == 1, (language, size)
-            (height,) = set(await measure(page, "section", "height"))
-            assert height < _SMALL_CHAT_HEIGHT
+            assert max(await measure(page, "section", "height")) < _SMALL_CHAT_HEIGHT
             assert await page.locator("button").evaluate_all(_LIST_CUT) == []
+
+
+@pytest.mark.usefixtures("bot")
+async def test_help_fits_a_small_phone(page: Page, telegram: FakeTelegram) -> None:
+    await skip_without_roboto(page)
+    for language in TRANSLATIONS:
+        player = telegram.user("Ana", language_code=language)
+        group = telegram.supergroup("Friends", player)
+        await group.send(player, "/help")
+        await show_chat(page, [await group.wait_for("/newgame")], player, SMALL)
+        (height,) = await measure(page, "section", "height")
+        assert height < _SMALL_CHAT_HEIGHT, language
 
 
 @pytest.mark.parametrize("size", SIZES)
@@ -96,7 +108,9 @@ async def test_typist_sees_the_score_and_on_a_big_phone_also_the_marks(
     board = replace(last, best=first.best)  # after probes, the best guess needs a line of its own
     typed = group.create_message(ana, "".join(board.latest[-1].emoji))
     messages = [create_board(group, board, Renderer()), typed]
-    for screen, selector in ((SMALL, ".text b >> nth=-1"), (BIG, "blockquote")):
+    newest_score = ".text b >> nth=-1"
+    marked_score = ".text b >> nth=1"  # the title comes first
+    for screen, selector in ((SMALL, newest_score), (BIG, marked_score)):
         await show_chat(page, messages, ana, screen, has_keyboard=True)
         assert await measure(page, selector, "top") >= await measure(page, "header", "bottom")
 

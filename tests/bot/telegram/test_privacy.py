@@ -12,7 +12,7 @@ from engine.store import players
 from engine.store.database import Database
 from engine.store.tables import metadata
 from testbed.fake_telegram import FakeTelegram
-from testbed.rounds import live_boards, open_database, read_round, start_round, tap
+from testbed.rounds import live_boards, open_database, read_round, start_round, tap, wait_for_score
 from testbed.waiting import TIMEOUT_S, wait_until
 from tests.bot.running import RunBot
 from tests.bot.telegram.guessing import choose, open_menu
@@ -35,7 +35,7 @@ async def test_deleted_player_leaves_no_trace_in_sql_or_redis(
     async with run_bot() as bot:
         _, wrong = await start_round(bot, group, zelda)
         await group.send(zelda, wrong)
-        await group.wait_for("%👑")
+        await wait_for_score(group)
         await group.send(ana, wrong)
         await group.wait_for(f"{ana.first_name}\u2069")
         round_ = await read_round(bot, group)
@@ -48,7 +48,7 @@ async def test_deleted_player_leaves_no_trace_in_sql_or_redis(
         await choose(await open_menu(private, zelda), zelda, "Language", "English")
         _, wrong = await start_round(bot, private, zelda)
         await private.send(zelda, wrong)
-        await private.wait_for("%👑")
+        await wait_for_score(private)
         async with open_database(bot) as database:
             async with database.reading() as sql:
                 player = await players.find(sql, zelda.id)

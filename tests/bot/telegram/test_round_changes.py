@@ -257,8 +257,7 @@ async def test_guess_at_the_daily_stays_off_the_next_board(
         await private.send(ana, guess)
         await wait_until_idle(telegram, redis)
         await private.send(ana, "/newgame")
-    board = await private.wait_for("I hid a code")
-    assert "Round 2" in board.text
+    board = await private.wait_for("Round 2")
     answer = await private.wait_for(guess)
     assert not answer.keyboard
     assert guess not in board.text

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from testbed.fake_telegram import Chat, FakeTelegram, User
-from testbed.rounds import start_round
+from testbed.rounds import start_round, wait_for_score
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot
 
@@ -19,7 +19,7 @@ async def test_guesses_can_be_typed_in_groups_without_a_visit_to_botfather(
         assert "make me an admin" not in (await group.wait_for("Welcome")).text
         _, wrong = await start_round(bot, group, ana)
         await group.send(ana, wrong)
-        await group.wait_for("%👑")
+        await wait_for_score(group)
     telegram.assert_clean()
 
 
@@ -54,7 +54,7 @@ async def test_profile_and_leaderboard_are_answered_in_the_chat(
     async with run_bot() as bot:
         _, wrong = await start_round(bot, group, ana)
         await group.send(ana, wrong)
-        await group.wait_for("%👑")
+        await wait_for_score(group)
         for command, answer in answers.items():
             request = await group.send(ana, command)
             assert (await group.wait_for(answer)).reply_to is request

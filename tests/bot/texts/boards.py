@@ -15,7 +15,7 @@ from engine.ids import PlayerId, RoundId
 from engine.service.play.views import LATEST_ROWS, Board
 
 MAX_LINE: Final = 36
-"""In characters. Longer board lines wrap on a phone, which shifts the buttons mid-tap."""
+"""In characters. Longer lines wrap on a phone, which separates a score from its guess."""
 _NAMES: Final = ("Ana", "Wilhelmine A", "Theo", "Александра", "山田太郎さん")
 _MAX_GUESSES: Final = 25
 

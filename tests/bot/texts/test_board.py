@@ -1,6 +1,5 @@
 """What a board lists, and in which order."""
 
-import re
 from dataclasses import replace
 from itertools import product
 from typing import Final
@@ -8,7 +7,7 @@ from typing import Final
 from bot.texts.render import Renderer
 from bot.texts.translator import code
 from engine.game.messages import GuessResult, ScoredGuess
-from engine.game.rules import SIZES, Mark
+from engine.game.rules import DAILY, SIZES, Mark
 from engine.ids import PlayerId
 from engine.service.play.views import Board
 from tests.bot.texts.boards import build_boards, build_empty_board
@@ -32,17 +31,27 @@ def test_each_guess_is_listed_once_with_the_newest_last_and_a_crown_for_the_best
             shown = {guess.emoji for guess in (*board.latest, board.best, board.marked) if guess}
             assert [html.count(code(emoji)) for emoji in shown] == [1] * len(shown)
             assert len(list_guess_lines(board)) == len(shown)
-            assert html.split("\n")[-1].startswith(code(board.latest[-1].emoji))
+            assert list_guess_lines(board)[-1].startswith(code(board.latest[-1].emoji))
             crowned = [line for line in list_guess_lines(board) if "👑" in line]
             assert len(crowned) == bool(board.best.points)
             assert all(code(board.best.emoji) in line for line in crowned)
 
 
-def test_marked_guess_and_its_marks_form_a_quote_below_the_legend() -> None:
+def test_marked_guess_and_its_marks_form_one_block_below_the_legend() -> None:
     html = Renderer().render_board(replace(_EMPTY, latest=(_BEN,), best=_ANA, marked=_MARKED))
-    ((guess, marks),) = re.findall(r"✖️ absent\n<blockquote>(.*)\n(.*)</blockquote>", html)
+    head, block, newest = html.split("\n\n")
+    guess, marks = block.split("\n")
+    assert head.endswith("❌ absent")
     assert guess.startswith(code(_ANA.emoji))
     assert marks == code("🟡" * 4)
+    assert newest.startswith(code(_BEN.emoji))
+
+
+def test_daily_has_a_block_for_each_guess_and_the_legend_last() -> None:
+    board = replace(build_empty_board(DAILY), latest=(_MARKED, _MARKED), day=21_000)
+    _head, *pairs, legend = Renderer().render_board(board).split("\n\n")
+    assert [pair.split("\n")[1:] for pair in pairs] == [[code("🟡" * 4)]] * 2
+    assert legend == Renderer().text("marks_legend")
 
 
 def test_repeat_is_answered_but_does_not_take_the_crown() -> None:

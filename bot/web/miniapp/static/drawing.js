@@ -100,7 +100,7 @@ function headlineText(round) {
   if (!round) return text("no_round");
   if (round.state === "over") return round.isDaily ? dailyHeading(round) : roundHeading(round);
   if (round.state !== "open") return text(round.state);
-  return text("hidden", { places: round.worth.length, emoji_count: round.keyboard.length });
+  return text("hidden", { places: round.worth.length });
 }
 
 /** Draw what changes with each tap. */

@@ -22,7 +22,7 @@ from testbed.fake_telegram import ANONYMOUS_ADMIN, AUTO_FORWARD, Call, FakeTeleg
 from testbed.fake_telegram.text import Json
 from testbed.http_client import open_http
 from testbed.miniapp import MiniAppClient
-from testbed.rounds import live_boards, read_round, start_round, tap
+from testbed.rounds import live_boards, read_round, start_round, tap, wait_for_score
 from testbed.waiting import wait_until
 from tests.bot.cli.findings import Lines
 from tests.bot.running import RunBot, choose_public_address
@@ -66,7 +66,7 @@ async def play_rounds(telegram: FakeTelegram, bot: Settings, ana: User, ben: Use
     await forum.wait_for("Welcome")
     right, wrong = await start_round(bot, forum, ana, "classic", topic=topic)
     await forum.send(ben, wrong, topic=topic)
-    await forum.wait_for("%👑")
+    await wait_for_score(forum)
     await tap(forum, ana, *live_boards(forum)[0].labels[:6], "Guess")
     await forum.send(ben, "/endgame", topic=topic)
     await forum.wait_for("can end it")

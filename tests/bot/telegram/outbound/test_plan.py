@@ -112,6 +112,11 @@ def test_groups_board_is_edited_unless_it_must_move_down(
     assert (call.shows, call.edits, call.is_silent) == (ROUND, edits, True)
 
 
+def test_edit_that_brings_the_keys_back_does_not_yield_like_a_refresh(room: Room) -> None:
+    assert plan(room, BoardUpdate()).priority is Priority.REFRESH
+    assert plan(room, BoardUpdate(changes_keys=True)).priority is Priority.ANSWER
+
+
 def test_request_for_a_young_board_is_pointed_to_it(room: Room) -> None:
     assert plan(room, BoardUpdate(is_new=True)).shows == [Refusal(Reason.BOARD_ABOVE)]
     assert plan(room, BoardUpdate(is_new=True), age_ms=20_000).shows == ROUND
