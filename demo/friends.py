@@ -8,8 +8,8 @@ import time
 from collections import deque
 from typing import Final
 
-from bot.telegram import callback_data
-from bot.telegram.callback_data import Action, AddEmoji, EraseEmoji, SubmitGuess
+from bot.telegram.buttons import callback_data
+from bot.telegram.buttons.callback_data import Action, AddEmoji, EraseEmoji, SubmitGuess
 from bot.terminal.friends import CasualPlayer
 from demo.chat import list_visible
 from engine.game.clues import Codes, mark_last

@@ -17,8 +17,8 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from bot.telegram import callback_data
-from bot.telegram.links import TODAY, link_daily
+from bot.telegram.buttons import callback_data
+from bot.telegram.buttons.links import TODAY, link_daily
 from bot.web.console.access import VALID_S, Grant
 from bot.web.miniapp.access import LocalAccess
 from bot.web.miniapp.app import MiniApp

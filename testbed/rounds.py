@@ -8,8 +8,8 @@ from itertools import takewhile
 from typing import Final
 
 from bot.settings import Settings
-from bot.telegram import callback_data
-from bot.telegram.keyboards import IN_CODE_SIGN, RULED_OUT_SIGN
+from bot.telegram.buttons import callback_data
+from bot.telegram.buttons.keyboards import IN_CODE_SIGN, RULED_OUT_SIGN
 from engine.game.model import Round
 from engine.ids import RoundId
 from engine.store import rooms, rounds

@@ -17,10 +17,10 @@ from telegram.error import ChatMigrated, InvalidToken, TelegramError
 
 from bot.errors import UnknownTokenError
 from bot.settings import Settings
-from bot.telegram.api import NO_LINK_PREVIEW, AiohttpRequest, open_bot
-from bot.telegram.keyboards import build_board_keyboard
-from bot.telegram.links import miniapp_link
-from bot.telegram.members import is_in_chat
+from bot.telegram.buttons.keyboards import build_board_keyboard
+from bot.telegram.buttons.links import miniapp_link
+from bot.telegram.client.api import NO_LINK_PREVIEW, AiohttpRequest, open_bot
+from bot.telegram.client.members import is_in_chat
 from bot.texts.operators import format_title
 from bot.texts.render import Renderer
 from engine.game import rules, themes

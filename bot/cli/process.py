@@ -16,16 +16,16 @@ from bot.monitoring import notifier
 from bot.monitoring.health import Health
 from bot.runtime import installation, lifecycle, startup, valkey_files
 from bot.settings import Settings
-from bot.telegram.account import configure_account, initialize_bot
-from bot.telegram.api import open_bot
-from bot.telegram.client import TelegramClient
-from bot.telegram.deletions import MessageRemover
+from bot.telegram.client.account import configure_account, initialize_bot
+from bot.telegram.client.api import open_bot
+from bot.telegram.client.profile import BotProfile
+from bot.telegram.client.telegram_client import TelegramClient
 from bot.telegram.inbound.inbox import Inbox
 from bot.telegram.inbound.polling import LOCK_S, Poller
 from bot.telegram.inbound.route import Route, WebhookUrls
 from bot.telegram.inbound.webhook import Webhook
+from bot.telegram.outbound.deletions import MessageRemover
 from bot.telegram.outbound.messenger import TelegramMessenger
-from bot.telegram.profile import BotProfile
 from bot.web.app import build_app
 from bot.web.console.app import Console
 from bot.web.miniapp.app import MiniApp

@@ -13,7 +13,7 @@ from bot.runtime.queues import GUESS_QUEUE, MESSAGE_QUEUE, UPDATE_QUEUE
 from bot.runtime.startup import open_services
 from bot.runtime.valkey import EmbeddedValkey
 from bot.settings import Settings, load_settings
-from bot.telegram.client import TelegramClient
+from bot.telegram.client.telegram_client import TelegramClient
 from bot.telegram.inbound.inbox import Inbox
 from bot.telegram.inbound.polling import Poller
 from bot.telegram.inbound.route import Route, WebhookUrls

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from sqlalchemy import Table, func, select
 
-from bot.telegram.rate_limiter import Priority, RateLimiter
+from bot.telegram.client.rate_limiter import Priority, RateLimiter
 from engine import redis_keys
 from engine.game.messages import Message, OutgoingMessage
 from engine.game.model import ChatLocation

@@ -52,7 +52,8 @@ def run_bot(
     Its arguments change settings. With ``is_bot=False``, it is like ``codemojex worker``.
     """
     # Publishing the menus in all languages takes 60 calls.
-    monkeypatch.setattr("bot.telegram.profile.TRANSLATIONS", {ENGLISH: TRANSLATIONS[ENGLISH]})
+    only_english = {ENGLISH: TRANSLATIONS[ENGLISH]}
+    monkeypatch.setattr("bot.telegram.client.profile.TRANSLATIONS", only_english)
     monkeypatch.setattr("bot.telegram.inbound.route._TRIAL_POLL_S", 0)
     with_fixed_seed = partial(startup.open_services, rng_for=random.Random)
     monkeypatch.setattr(startup, "open_services", with_fixed_seed)

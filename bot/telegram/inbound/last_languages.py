@@ -4,7 +4,7 @@ from functools import partial
 
 from cachetools import TTLCache
 
-from bot.telegram.api import Json
+from bot.telegram.client.api import Json
 from engine.batcher import Batcher
 from engine.service.admin.languages import read_private_languages
 from engine.service.core.context import Services

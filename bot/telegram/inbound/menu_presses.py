@@ -5,11 +5,11 @@ from typing import Final
 
 from telegram import CallbackQuery, MaybeInaccessibleMessage
 
-from bot.telegram.callback_data import MenuAction
-from bot.telegram.client import TelegramClient
+from bot.telegram.buttons.callback_data import MenuAction
+from bot.telegram.client.rate_limiter import Priority
+from bot.telegram.client.telegram_client import TelegramClient
+from bot.telegram.client.toasts import Toast
 from bot.telegram.inbound.senders import read_language
-from bot.telegram.rate_limiter import Priority
-from bot.telegram.toasts import Toast
 from bot.texts.render import Renderer
 from engine.game.days import DAY_MS
 from engine.game.messages import Reason, RefusedError, SettingsMenu

@@ -17,7 +17,7 @@ from telegram.error import Conflict, NetworkError, TelegramError
 
 from bot.errors import OtherPollerError, ProgramError
 from bot.settings import Settings
-from bot.telegram.retries import attempt_call, retry_telegram
+from bot.telegram.client.retries import attempt_call, retry_telegram
 from engine import redis_keys
 from engine.lanes import REDIS_ERRORS, RedisClient, write_even_if_full
 

@@ -12,7 +12,7 @@ from typing import Final
 from cachetools import LRUCache
 
 from bot.commands import Check, find_command
-from bot.telegram.api import Json, describe_chat
+from bot.telegram.client.api import Json, describe_chat
 from engine.retries import log_outage
 from engine.service.core.metrics import Metrics, Rejection
 

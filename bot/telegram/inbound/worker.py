@@ -19,7 +19,7 @@ from typing import Final
 from cachetools import TTLCache
 from redis.exceptions import OutOfMemoryError
 
-from bot.telegram.admins import ChatAdmins
+from bot.telegram.client.admins import ChatAdmins
 from bot.telegram.inbound.envelopes import Envelope, Kind, read_envelope
 from bot.telegram.inbound.handlers import UpdateProcessor
 from bot.telegram.inbound.refusals import RefusedUpdates

@@ -11,7 +11,7 @@ from telegram.error import (
     TelegramError,
 )
 
-from bot.telegram import api
+from bot.telegram.client import api
 from engine.game.messages import OutgoingMessage
 from engine.service.workers import delivery
 

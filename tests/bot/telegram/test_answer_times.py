@@ -3,7 +3,7 @@
 import pytest
 from redis.asyncio import Redis
 
-from bot.telegram import rate_limiter
+from bot.telegram.client import rate_limiter
 from engine import redis_keys
 from engine.service.core.context import Services
 from engine.service.core.heartbeat import read_processes

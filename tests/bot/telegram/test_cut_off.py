@@ -8,7 +8,8 @@ from pydantic import SecretStr
 from sqlalchemy import make_url
 from structlog.testing import capture_logs
 
-from bot.telegram import deletions, reachability
+from bot.telegram.client import reachability
+from bot.telegram.outbound import deletions
 from engine import redis_keys
 from engine.service.core.context import Services
 from engine.service.core.directory import read_room_at
@@ -213,7 +214,7 @@ async def test_polling_bot_that_is_cut_off_leaves_the_lock_to_a_standby(
         return not await services.redis.exists(redis_keys.POLLING_LOCK)
 
     monkeypatch.setattr("bot.cli.process.LOCK_S", 600)
-    monkeypatch.setattr("bot.telegram.retries._MAX_BACKOFF_S", 0.1)
+    monkeypatch.setattr("bot.telegram.client.retries._MAX_BACKOFF_S", 0.1)
     proxy = to_telegram if peer == "to_telegram" else to_postgres
     shared = SecretStr(redis_url)
     api = f"http://127.0.0.1:{to_telegram.port}"

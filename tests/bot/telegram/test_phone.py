@@ -8,7 +8,7 @@ from typing import Final
 import pytest
 from playwright.async_api import Page
 
-from bot.telegram.keyboards import build_board_keyboard
+from bot.telegram.buttons.keyboards import build_board_keyboard
 from bot.texts.render import Renderer
 from bot.texts.translations import TRANSLATIONS
 from engine.game.rules import SIZES

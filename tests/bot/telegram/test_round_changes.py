@@ -131,7 +131,7 @@ async def test_slow_response_to_a_board_causes_no_second_one(
     services: Services, bot: Settings, group: Chat, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _, wrong = await start_round(bot, group, group.owner)
-    monkeypatch.setattr("bot.telegram.api._TIMEOUT_S", 0.1)  # the timeout of other calls
+    monkeypatch.setattr("bot.telegram.client.api._TIMEOUT_S", 0.1)  # the timeout of other calls
     group.telegram.faults.append(Fault(chat=group, times=2, delay_ms=300))
     for _ in ("edited", "moved"):
         await group.send(group.owner, wrong)

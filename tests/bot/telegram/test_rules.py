@@ -13,9 +13,9 @@ import pytest
 from redis.asyncio import Redis
 
 from bot.settings import Settings
-from bot.telegram import callback_data
-from bot.telegram.callback_data import AddEmoji, RunCommand, SubmitGuess
-from bot.telegram.links import miniapp_link
+from bot.telegram.buttons import callback_data
+from bot.telegram.buttons.callback_data import AddEmoji, RunCommand, SubmitGuess
+from bot.telegram.buttons.links import miniapp_link
 from bot.texts.render import Renderer
 from testbed.fake_telegram import Chat, FakeTelegram, Message, User
 from testbed.fake_telegram.chats import Member, Status

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from bot.telegram.client import TelegramClient
+from bot.telegram.client.telegram_client import TelegramClient
 from bot.telegram.outbound.messenger import TelegramMessenger
 from engine import redis_keys
 from engine.lanes import Exclusive

@@ -5,9 +5,9 @@ import asyncio
 import pytest
 
 from bot.errors import UnknownTokenError
-from bot.telegram.api import open_bot
-from bot.telegram.client import TelegramClient
-from bot.telegram.deletions import MessageRemover, schedule_notice
+from bot.telegram.client.api import open_bot
+from bot.telegram.client.telegram_client import TelegramClient
+from bot.telegram.outbound.deletions import MessageRemover, schedule_notice
 from engine import redis_keys
 from engine.game.model import ChatLocation
 from engine.service.core.context import Services

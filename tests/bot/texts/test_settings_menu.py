@@ -8,8 +8,8 @@ from itertools import chain
 import pytest
 from telegram import InlineKeyboardButton
 
-from bot.telegram import callback_data
-from bot.telegram.menu_keyboards import build_menu_keyboard
+from bot.telegram.buttons import callback_data
+from bot.telegram.buttons.menu_keyboards import build_menu_keyboard
 from bot.texts.settings_menu import label_zones, render_page
 from bot.texts.translations import TRANSLATIONS
 from bot.texts.translator import Translator

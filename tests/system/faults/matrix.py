@@ -12,7 +12,7 @@ from unittest.mock import patch
 
 from redis import Redis
 
-from bot.telegram.rate_limiter import _ChatLimit
+from bot.telegram.client.rate_limiter import _ChatLimit
 from tests.system.faults.actions import ACTIONS, POLLING_ACTIONS, rest
 from tests.system.faults.calls import Calls, Failure, Fault, Site
 from tests.system.faults.clock import Clock
@@ -137,8 +137,8 @@ def open_matrix(redis_url: str, database_url: str, seed: str) -> Iterator[Matrix
             calls.installed(runner.get_loop()),
             patch("random.SystemRandom", lambda: random.Random(0)),
             # The rate limiter makes its calls, but no message waits for it.
-            patch("bot.telegram.rate_limiter._GROUP_LIMIT", _NO_LIMIT),
-            patch("bot.telegram.rate_limiter._PRIVATE_LIMIT", _NO_LIMIT),
+            patch("bot.telegram.client.rate_limiter._GROUP_LIMIT", _NO_LIMIT),
+            patch("bot.telegram.client.rate_limiter._PRIVATE_LIMIT", _NO_LIMIT),
         ):
             servers = Servers(redis, redis_url, database_url, clock, calls, start_s)
             yield Matrix(runner, servers, seed)

@@ -10,7 +10,7 @@ from pydantic import SecretStr
 
 from bot.errors import ProgramError
 from bot.settings import load_settings
-from bot.telegram.api import NotSentError, open_bot
+from bot.telegram.client.api import NotSentError, open_bot
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.http_client import open_http
 from testbed.ports import reserve_port

@@ -16,10 +16,10 @@ from bot.cli import process
 from bot.cli.doctor_chat import _ChatCheck, _StepFailedError
 from bot.errors import ProgramError
 from bot.settings import Settings
-from bot.telegram.account import configure_account, initialize_bot
-from bot.telegram.api import AiohttpRequest
-from bot.telegram.client import TelegramClient
-from bot.telegram.profile import BotProfile
+from bot.telegram.client.account import configure_account, initialize_bot
+from bot.telegram.client.api import AiohttpRequest
+from bot.telegram.client.profile import BotProfile
+from bot.telegram.client.telegram_client import TelegramClient
 from bot.web.miniapp.telegram_access import TelegramAccess
 from engine import redis_keys
 from engine.service.core.context import Services

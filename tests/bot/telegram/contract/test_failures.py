@@ -179,10 +179,11 @@ def table(monkeypatch: pytest.MonkeyPatch) -> Table:
         return request(session, method, url, **options)
 
     monkeypatch.setattr(aiohttp.ClientSession, "request", request_impatiently)
-    monkeypatch.setattr("bot.telegram.deletions._NOTICE_MS", 0)
-    monkeypatch.setattr("bot.telegram.deletions._OLD_BOARD_MS", 0)
-    monkeypatch.setattr("bot.telegram.deletions._RETRY_MS", 3_000)
-    monkeypatch.setattr("bot.telegram.profile.TRANSLATIONS", {ENGLISH: TRANSLATIONS[ENGLISH]})
+    monkeypatch.setattr("bot.telegram.outbound.deletions._NOTICE_MS", 0)
+    monkeypatch.setattr("bot.telegram.outbound.deletions._OLD_BOARD_MS", 0)
+    monkeypatch.setattr("bot.telegram.outbound.deletions._RETRY_MS", 3_000)
+    only_english = {ENGLISH: TRANSLATIONS[ENGLISH]}
+    monkeypatch.setattr("bot.telegram.client.profile.TRANSLATIONS", only_english)
     return table
 
 

@@ -14,8 +14,8 @@ from redis.asyncio import Redis
 from bot.cli.doctor_chat import check_chat
 from bot.monitoring import notifier
 from bot.settings import Settings
-from bot.telegram import deletions
 from bot.telegram.inbound.handlers import ALLOWED_UPDATES
+from bot.telegram.outbound import deletions
 from bot.texts.translations import TRANSLATIONS
 from engine import redis_keys
 from testbed.fake_telegram import ANONYMOUS_ADMIN, AUTO_FORWARD, Call, FakeTelegram, Fault, User
@@ -164,7 +164,7 @@ async def test_calls_results_and_updates_match_aiograms_models(
     monkeypatch.setattr(notifier, "CHECK_S", 0.2)
     monkeypatch.setattr(deletions, "_NOTICE_MS", 0)
     monkeypatch.setattr("bot.telegram.inbound.webhook._CHECK_S", 0.5)
-    monkeypatch.setattr("bot.telegram.profile.TRANSLATIONS", TRANSLATIONS)  # all, unlike run_bot
+    monkeypatch.setattr("bot.telegram.client.profile.TRANSLATIONS", TRANSLATIONS)  # all of them
     records = [json.dumps({"call": asdict(call)}) for call in _WRONG_CALLS.values()]
     methods = set()
     update_kinds: set[str] = set()

@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
-from bot.telegram.api import Json, open_bot
+from bot.telegram.client.api import Json, open_bot
 from bot.telegram.inbound.allow_list import reduce_update
 from bot.telegram.inbound.inbox import Inbox
 from engine.service.core.context import Services

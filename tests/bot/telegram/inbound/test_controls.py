@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import pytest
 from redis.asyncio import Redis
 
-from bot.telegram.api import HANDLER_TIMEOUT_S, Json
+from bot.telegram.client.api import HANDLER_TIMEOUT_S, Json
 from bot.telegram.inbound.inbox import Inbox
 from engine.game.messages import AdminAction, Reason, Refusal
 from engine.service.core.context import Services
@@ -135,7 +135,7 @@ async def test_new_admin_is_urgent_although_an_old_list_names_a_member(
     *,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("bot.telegram.admins._FRESH_S", 0)
+    monkeypatch.setattr("bot.telegram.client.admins._FRESH_S", 0)
     await stop_backlog(services, group)
     await inbox.take(build_updates(group, ben, "/resume"))
     await handle_urgent(services, inbox, group)
@@ -193,7 +193,7 @@ async def test_pause_that_was_left_to_a_music_bot_has_no_effect_when_it_runs_aga
 async def test_controls_run_in_order_after_one_failed_lookup(
     services: Services, playing: Room, group: Chat, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bot.telegram.admins._RETRY_S", 0.1)
+    monkeypatch.setattr("bot.telegram.client.admins._RETRY_S", 0.1)
     group.telegram.faults.append(Fault("getChatAdministrators", status=500))
     updates = await build_controls(group, group.owner, "/pause", "/resume")
     await deliver_to_new_bot(services, group, updates)
@@ -215,7 +215,7 @@ async def test_pause_that_could_not_be_verified_never_follows_a_later_resume(
 async def test_admins_pause_waits_for_a_slow_first_list(
     services: Services, playing: Room, group: Chat, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bot.telegram.admins.HANDLER_TIMEOUT_S", 0)
+    monkeypatch.setattr("bot.telegram.client.admins.HANDLER_TIMEOUT_S", 0)
     group.telegram.faults.append(Fault("getChatAdministrators", delay_ms=300))
     await deliver_to_new_bot(services, group, build_updates(group, group.owner, "/pause"))
     assert await is_paused(playing)
@@ -232,9 +232,9 @@ async def test_taps_do_not_wait_for_a_lookup_that_hangs(
     slow: str,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("bot.telegram.admins.HANDLER_TIMEOUT_S", HANDLER_TIMEOUT_S)
+    monkeypatch.setattr("bot.telegram.client.admins.HANDLER_TIMEOUT_S", HANDLER_TIMEOUT_S)
     monkeypatch.setattr("bot.telegram.inbound.presses.HANDLER_TIMEOUT_S", HANDLER_TIMEOUT_S)
-    monkeypatch.setattr("bot.telegram.members._TIMEOUT_S", 600)
+    monkeypatch.setattr("bot.telegram.client.members._TIMEOUT_S", 600)
     for method in ("getChatAdministrators", "getChatMember"):
         group.telegram.faults.append(Fault(method, delay_ms=600_000))
     assert HANDLER_TIMEOUT_S < 1
@@ -248,11 +248,11 @@ async def test_taps_do_not_wait_for_a_lookup_that_hangs(
 async def test_admin_of_an_older_list_pauses_while_a_lookup_hangs(
     services: Services, inbox: Inbox, playing: Room, group: Chat, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bot.telegram.admins._FRESH_S", 0)
+    monkeypatch.setattr("bot.telegram.client.admins._FRESH_S", 0)
     await inbox.take(build_updates(group, group.owner, "/settings"))
     async with handling(inbox):
         await wait_until(lambda: read_counter(services, "updates", outcome="accepted"), "it ran")
-        monkeypatch.setattr("bot.telegram.admins.HANDLER_TIMEOUT_S", HANDLER_TIMEOUT_S)
+        monkeypatch.setattr("bot.telegram.client.admins.HANDLER_TIMEOUT_S", HANDLER_TIMEOUT_S)
         group.telegram.faults.append(Fault("getChatAdministrators", times=9, delay_ms=600_000))
         await inbox.take(build_updates(group, group.owner, "/pause"))
         await wait_until(lambda: is_paused(playing), "it is paused", poll_ms=20)

@@ -8,8 +8,8 @@ from typing import Final
 import pytest
 from structlog.testing import capture_logs
 
-from bot.telegram.api import Json, open_bot
-from bot.telegram.boards import OUT_OF_SIGHT, RecentMessages
+from bot.telegram.client.api import Json, open_bot
+from bot.telegram.client.boards import OUT_OF_SIGHT, RecentMessages
 from bot.telegram.inbound.shedding import Shedder
 from engine.game.model import ChatLocation
 from engine.service.core.context import Services

@@ -5,8 +5,8 @@ from typing import Final
 
 import pytest
 
+from bot.telegram.client.rate_limiter import Priority
 from bot.telegram.outbound.plan import BoardPosition, Call, plan_call
-from bot.telegram.rate_limiter import Priority
 from engine.game.messages import (
     AdminAction,
     BoardUpdate,

@@ -3,8 +3,8 @@ import asyncio
 import pytest
 from telegram import Bot
 
-from bot.telegram import admins
-from bot.telegram.admins import ChatAdmins
+from bot.telegram.client import admins
+from bot.telegram.client.admins import ChatAdmins
 from engine.service.core.context import Services
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
 from tests.support.databases import on_both

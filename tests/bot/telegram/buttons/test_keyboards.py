@@ -4,7 +4,7 @@ import pytest
 from redis.asyncio import Redis
 
 from bot.settings import Settings
-from bot.telegram.keyboards import build_board_keyboard
+from bot.telegram.buttons.keyboards import build_board_keyboard
 from bot.texts.render import Renderer
 from engine.game.rules import ALL_SIZES
 from engine.ids import RoomId

@@ -13,7 +13,7 @@ from telegram import Bot, BotCommand, BotCommandScope
 from telegram.error import BadRequest, Forbidden
 
 from bot.commands import Command, Menu, Query, list_commands
-from bot.telegram.retries import retry_telegram
+from bot.telegram.client.retries import retry_telegram
 from bot.texts.translations import ENGLISH, TRANSLATIONS, strip_code_tags
 
 _COMMANDS_BY_SCOPE: Final[dict[str, list[Command | Query]]] = {

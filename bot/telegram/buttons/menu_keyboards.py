@@ -7,7 +7,7 @@ from typing import Final
 from telegram import InlineKeyboardButton, InlineKeyboardMarkup
 from telegram.constants import KeyboardButtonStyle
 
-from bot.telegram.keyboards import arrange, build_button
+from bot.telegram.buttons.keyboards import arrange, build_button
 from bot.texts import settings_menu
 from bot.texts.names import cut
 from bot.texts.translations import TRANSLATIONS

@@ -12,11 +12,11 @@ from typing import Final, Self
 import structlog
 from telegram.error import BadRequest, ChatMigrated, Forbidden, RetryAfter, TelegramError
 
-from bot.telegram.api import describe_chat
-from bot.telegram.boards import forget_message
-from bot.telegram.client import TelegramClient
-from bot.telegram.rate_limiter import Priority
-from bot.telegram.retries import retry_after_ms
+from bot.telegram.client.api import describe_chat
+from bot.telegram.client.boards import forget_message
+from bot.telegram.client.rate_limiter import Priority
+from bot.telegram.client.retries import retry_after_ms
+from bot.telegram.client.telegram_client import TelegramClient
 from engine import redis_keys
 from engine.game.model import ChatLocation
 from engine.lanes import write_even_if_full

@@ -2,12 +2,12 @@
 
 from telegram import Bot
 
-from bot.telegram.admins import ChatAdmins
-from bot.telegram.boards import RecentMessages
-from bot.telegram.members import Members
-from bot.telegram.rate_limiter import RateLimiter
-from bot.telegram.reachability import Reachability
-from bot.telegram.toasts import Toasts
+from bot.telegram.client.admins import ChatAdmins
+from bot.telegram.client.boards import RecentMessages
+from bot.telegram.client.members import Members
+from bot.telegram.client.rate_limiter import RateLimiter
+from bot.telegram.client.reachability import Reachability
+from bot.telegram.client.toasts import Toasts
 from engine.service.core.context import Services
 
 

@@ -12,8 +12,8 @@ from telegram.error import (
 from tenacity import retry_if_exception, stop_before_delay
 
 from bot.settings import Settings
-from bot.telegram.reachability import is_network_failure
-from bot.telegram.retries import attempt_call, retry_telegram
+from bot.telegram.client.reachability import is_network_failure
+from bot.telegram.client.retries import attempt_call, retry_telegram
 
 _MAX_SETUP_S: Final = 15
 READ_GROUPS: Final = "to read typed guesses in groups, send /setprivacy to @BotFather"

@@ -11,8 +11,8 @@ from cachetools import TTLCache
 from telegram import Bot
 from telegram.error import RetryAfter
 
-from bot.telegram.api import HANDLER_TIMEOUT_S
-from bot.telegram.retries import retry_after_s
+from bot.telegram.client.api import HANDLER_TIMEOUT_S
+from bot.telegram.client.retries import retry_after_s
 from engine import redis_keys, retries
 from engine.lanes import write_even_if_full
 from engine.service.core.context import Services

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 import pytest
 from telegram import Bot
 
-from bot.telegram.profile import OUR_DESCRIPTIONS, BotProfile, hash_description
+from bot.telegram.client.profile import OUR_DESCRIPTIONS, BotProfile, hash_description
 from bot.texts.translations import TRANSLATIONS
 from testbed.fake_telegram import FakeTelegram
 
@@ -48,7 +48,7 @@ async def test_reworded_descriptions_replace_those_of_an_earlier_version(
         language: {**TRANSLATIONS[language], "description": f"New in {language}"}
         for language in ("en", "ru")
     }
-    monkeypatch.setattr("bot.telegram.profile.TRANSLATIONS", reworded)
+    monkeypatch.setattr("bot.telegram.client.profile.TRANSLATIONS", reworded)
     await profile.publish()
     assert telegram.descriptions["description", ""] == "New in en"
     assert telegram.descriptions["description", "ru"] == "New in ru"
@@ -58,4 +58,4 @@ async def test_reworded_descriptions_replace_those_of_an_earlier_version(
 def test_later_versions_will_recognise_our_descriptions(key: str) -> None:
     hashes = {hash_description(sentences[key]) for sentences in TRANSLATIONS.values()}
     missing = hashes.difference(OUR_DESCRIPTIONS)
-    assert not missing, f"add {' '.join(missing)} to OUR_DESCRIPTIONS in bot/telegram/profile.py"
+    assert not missing, f"add {' '.join(missing)} to OUR_DESCRIPTIONS in client/profile.py"

@@ -7,7 +7,7 @@ from structlog.testing import capture_logs
 from telegram import InlineKeyboardButton, InlineKeyboardMarkup
 from telegram.error import NetworkError
 
-from bot.telegram.api import NotSentError, open_bot
+from bot.telegram.client.api import NotSentError, open_bot
 from testbed.fake_telegram import Chat, FakeTelegram, Fault
 from tests.bot.running import make_settings
 
@@ -15,7 +15,7 @@ from tests.bot.running import make_settings
 async def test_connect_timeout_does_not_show_the_token(
     telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bot.telegram.api._CONNECT_TIMEOUT_S", 0.01)
+    monkeypatch.setattr("bot.telegram.client.api._CONNECT_TIMEOUT_S", 0.01)
     with socket.create_server(("127.0.0.1", 0)) as silent:  # never answers the TLS handshake
         api_url = f"https://127.0.0.1:{silent.getsockname()[1]}"
         async with open_bot(make_settings(telegram, telegram_api=api_url)) as bot:

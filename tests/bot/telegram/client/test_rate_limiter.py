@@ -8,8 +8,8 @@ from itertools import pairwise
 import pytest
 from redis.asyncio import Redis
 
-from bot.telegram import rate_limiter
-from bot.telegram.rate_limiter import Priority, RateLimiter, read_slowdown
+from bot.telegram.client import rate_limiter
+from bot.telegram.client.rate_limiter import Priority, RateLimiter, read_slowdown
 from engine import redis_keys
 from engine.game.model import ChatLocation
 from engine.lanes.clients import connect

@@ -10,8 +10,8 @@ from urllib.parse import quote, urlencode
 from telegram import InlineKeyboardButton, InlineKeyboardMarkup
 from telegram.constants import KeyboardButtonStyle
 
-from bot.telegram import callback_data
-from bot.telegram.callback_data import (
+from bot.telegram.buttons import callback_data
+from bot.telegram.buttons.callback_data import (
     Action,
     AddEmoji,
     EraseEmoji,
@@ -19,7 +19,7 @@ from bot.telegram.callback_data import (
     ShowOwnGuesses,
     SubmitGuess,
 )
-from bot.telegram.links import TODAY, link_add_to_group, link_daily
+from bot.telegram.buttons.links import TODAY, link_add_to_group, link_daily
 from bot.texts import daily
 from bot.texts.render import Renderer
 from engine.game import messages

@@ -2,7 +2,7 @@
 
 import pytest
 
-from bot.telegram import callback_data
+from bot.telegram.buttons import callback_data
 from engine.game.settings import Choice, MenuPage, Setting
 from engine.ids import ROOM, ROUND, RoomId, RoundId
 

@@ -1,0 +1,1 @@
+"""Builds inline keyboards, and encodes what their buttons do."""

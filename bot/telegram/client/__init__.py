@@ -1,0 +1,1 @@
+"""Calls the Bot API, and remembers what it has answered."""
