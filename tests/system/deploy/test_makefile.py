@@ -3,6 +3,7 @@
 import os
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 from typing import Final
 
@@ -10,8 +11,9 @@ import pytest
 
 ROOT: Final = Path(__file__).parents[3]
 # Replaces Python, so that these tests download nothing.
-PYTHON: Final = """#!/bin/sh
+PYTHON: Final = f"""#!/bin/sh
 case "$*" in
+  *fcntl*) exec "{sys.executable}" "$@" ;;
   *realpath*) echo "$0" ;;
   "-m venv --clear .venv") rm -rf .venv; mkdir -p .venv/bin; cp "$0" .venv/bin; echo rebuilt ;;
   "-m pip install"*) eval "$DURING_PIP" ;;
@@ -19,18 +21,23 @@ esac
 """
 
 
-def make(project: Path, *arguments: str) -> str:
+def start_make(project: Path, *arguments: str) -> subprocess.Popen[str]:
     command = ["make", "PYTHON=./python", *arguments]
-    done = subprocess.run(
+    return subprocess.Popen(
         command,
         cwd=project,
         env={"PATH": os.environ["PATH"]},
-        check=False,
-        capture_output=True,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
         text=True,
         start_new_session=True,
     )
-    return done.stdout + done.stderr
+
+
+def make(project: Path, *arguments: str) -> str:
+    output, _ = start_make(project, *arguments).communicate()
+    return output
 
 
 @pytest.fixture
@@ -56,6 +63,23 @@ def test_venv_is_rebuilt_after_a_move(project: Path) -> None:
 def test_venv_is_rebuilt_after_an_interrupted_installation(project: Path) -> None:
     make(project, "tools", "DURING_PIP=kill 0")
     assert "rebuilt" in make(project, "setup")
+
+
+def test_second_make_waits_for_a_running_installation(project: Path) -> None:
+    with start_make(project, "tools", "DURING_PIP=echo pip runs; cat") as first:
+        assert first.stdout is not None
+        assert "pip runs\n" in first.stdout
+        with start_make(project, "setup") as second:
+            assert second.stdout is not None
+            first_line = second.stdout.readline()
+            first.communicate()
+            assert first_line.startswith("Waiting")
+            assert "rebuilt" not in second.stdout.read()
+
+
+def test_venv_of_the_user_is_cleared_only_with_a_notice(project: Path) -> None:
+    (project / ".venv/.intact").unlink()
+    assert make(project, "setup").startswith("Clearing .venv")
 
 
 def test_venv_survives_a_failed_download(project: Path) -> None:
