@@ -142,6 +142,7 @@ def _extract(archive: ZipFile, folder: Path) -> Unpacked:
             f"{version('codemojex')}; upgrade first"
         )
     archive.extractall(folder, [SQLITE_FILE, _KEYS])
+    redis_dump.check_commands(folder / _KEYS)
     return Unpacked(
         database=folder / SQLITE_FILE,
         keys=folder / _KEYS,

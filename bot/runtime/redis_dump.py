@@ -20,6 +20,8 @@ _ENCODING: Final = "latin-1"
 """Maps each byte to one character, so that JSON can hold any value."""
 _QUEUES: Final = f"emq:{{{GUESS_QUEUE}[.}}]*"
 """Matches the keys of all three queues, and of their partitions."""
+_VERBS: Final = frozenset({"UNLINK", "SET", "RPUSH", "SADD", "HSET", "ZADD", "PEXPIREAT"})
+"""The commands that `dump_key` writes."""
 
 T = TypeVar("T")
 
@@ -63,6 +65,16 @@ def _read_entries(redis: Any, key: str) -> tuple[str, Iterable[Iterable[Any]]]:
     if value is None:
         return "SET", []
     return "SET", [[value]]
+
+
+def check_commands(file: Path) -> None:
+    """Raise ``ValueError`` if a file has a line that `save_keys` would not write."""
+    with file.open() as lines:
+        for number, line in enumerate(lines, 1):
+            match json.loads(line):
+                case [str(verb), str(), *_] if verb in _VERBS:
+                    continue
+            raise ValueError(f"line {number} of {file.name} is not a command that a backup writes")
 
 
 async def load_keys(redis: RedisClient, file: Path) -> None:
