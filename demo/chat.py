@@ -57,4 +57,5 @@ def _draw_bubble(message: Message, name: str) -> str:
 def _draw_button(button: Json) -> str:
     style = button.get("style", "")
     data = escape(button.get("callback_data") or button.get("url", ""))
-    return f'<button class="{style}" value="{data}">{escape(button["text"])}</button>'
+    label = _EMOJI.sub(r"<span>\g<0></span>", escape(button["text"]))
+    return f'<button class="{style}" value="{data}">{label}</button>'

@@ -7,6 +7,7 @@ import asyncio
 import os
 import re
 import secrets
+import shlex
 import shutil
 import sys
 from collections.abc import AsyncIterator, Coroutine
@@ -119,6 +120,15 @@ async def run_alone(home: Path, valkey: EmbeddedValkey) -> None:
             )
 
 
+def _print_operator_command(redis_url: str, database_url: str) -> None:
+    """The empty token overrides a real bot's token in ``.env``."""
+    program = os.path.relpath(Path(sys.executable).with_name("codemojex"))
+    urls = f"REDIS_URL={shlex.quote(redis_url)} DATABASE_URL={shlex.quote(database_url)}"
+    command = f"TELEGRAM_TOKEN= {urls} {shlex.quote(program)} rooms --search Friends"
+    hint = "To try `codemojex rooms` and `set`, run this in a second terminal:"
+    print(f"{hint}\n  {command}", flush=True)  # noqa: T201 - a command's output
+
+
 async def run_in_compose() -> None:
     everywhere = "0.0.0.0"  # noqa: S104 - Compose publishes the page only on the host's loopback
     load_env_file()
@@ -143,6 +153,8 @@ async def serve_page(
             url = f"http://127.0.0.1:{port}/"
             print(f"The demo runs at {url} until you press Ctrl-C.", flush=True)  # noqa: T201 - a command's output
             open_browser(url, console_url)
+            if "--compose" not in sys.argv:
+                _print_operator_command(*urls)
             streaming = asyncio.create_task(miniapp.run(stop))
             try:
                 await demo.run()

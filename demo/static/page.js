@@ -133,7 +133,7 @@ function describeCount({ phase, sent, scored, waiting }) {
   const parts = [`${scored.toLocaleString("en")} of ${sent.toLocaleString("en")} scored`];
   const dropped = sent - scored - waiting;
   if (phase === "done" && waiting) parts.push(`${waiting} wait until you resume the room`);
-  if (phase === "done" && dropped) parts.push(`${dropped} refused during the pause or drained`);
+  if (phase === "done" && dropped) parts.push(`${dropped} refused or drained`);
   return parts.join(", ");
 }
 

@@ -26,6 +26,7 @@ class RunningDemo:
     def __init__(self, process: asyncio.subprocess.Process) -> None:
         self.process = process
         self.children: list[psutil.Process] = []
+        self.operator_command = ""
 
     async def read_url(self) -> str:
         """Wait until the page is served."""
@@ -36,6 +37,11 @@ class RunningDemo:
         assert url is not None
         tunnel = (await self.process.stdout.readline()).decode()
         assert re.search(r"ssh -p 2222( -L (\d+):127.0.0.1:\2){2} \S+@192.0.2.2", tunnel)
+        line = ""
+        while "REDIS_URL" not in line:
+            line = (await self.process.stdout.readline()).decode()
+            assert line, "the demo has ended"
+        self.operator_command = line.strip()
         await self.wait_for_bot()
         return url[0]
 

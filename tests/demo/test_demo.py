@@ -1,6 +1,9 @@
 """``make demo``, as a stranger uses it in a browser."""
 
+import asyncio
+import re
 import sqlite3
+from asyncio.subprocess import PIPE
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing
 from pathlib import Path
@@ -126,6 +129,12 @@ async def play_in_the_chat_and_the_mini_app(page: Page, home: Path) -> None:
     assert sideways == 0
 
 
+async def check_printed_command_finds_the_room(command: str, home: Path) -> None:
+    process = await asyncio.create_subprocess_shell(command, cwd=home, stdout=PIPE)
+    output, _ = await process.communicate()
+    assert re.search(r"ROM\w+ .*Friday Friends", output.decode())
+
+
 async def check_other_sites_are_shut_out(url: str, telegram_url: str) -> None:
     async with open_http(trust_env=False) as client:
         with_public_token = await client.post(f"{telegram_url}/bot{FakeTelegram().token}/getMe")
@@ -147,6 +156,7 @@ async def test_visitor_plays_other_sites_are_shut_out_and_a_dead_bot_ends_the_de
         url = await demo.read_url()
         async with open_page(url) as page:
             await play_in_the_chat_and_the_mini_app(page, tmp_path)
+        await check_printed_command_finds_the_room(demo.operator_command, tmp_path)
         bot = await demo.wait_for_bot()
         await check_other_sites_are_shut_out(url, bot.environ()["CODEMOJEX_TELEGRAM_API"])
         bot.kill()
