@@ -10,7 +10,7 @@ Telegram allows 64 bytes: https://core.telegram.org/bots/api#inlinekeyboardbutto
 import re
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Final
+from typing import Final, assert_never
 
 from bot.commands import Button, find_button
 from bot.texts.translations import TRANSLATIONS
@@ -135,3 +135,5 @@ def _is_valid(choice: Choice) -> bool:
             return re.fullmatch(PLAYER + _DIGITS, value) is not None
         case Setting.UNIGNORE:
             return re.fullmatch("[0-9a-f]{32}", value) is not None
+        case _:
+            assert_never(choice.setting)

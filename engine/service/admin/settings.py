@@ -4,7 +4,7 @@ Each change writes only its own column, so two admins don't overwrite each other
 """
 
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, assert_never
 
 from engine.game.days import HOUR_MS, find_next_hour_ms
 from engine.game.messages import BoardUpdate, Message, Reason, RefusedError, SettingsMenu
@@ -133,6 +133,8 @@ async def _apply_choice(work: UnitOfWork, request: Request, room: Room, choice: 
             await rooms.update_chat(
                 sql, room.chat, only_thread=None if value == OFF else room.thread
             )
+        case _:
+            assert_never(choice.setting)
 
 
 async def _change_zone(work: UnitOfWork, request: Request, room: Room, time_zone: str) -> None:
