@@ -33,7 +33,7 @@ async def open_browser() -> AsyncIterator[Browser]:
             await browser.close()
 
 
-class Player:
+class MiniAppPlayer:
     """A player using the Mini App."""
 
     def __init__(self, page: Page) -> None:
@@ -42,7 +42,7 @@ class Player:
         page.on("pageerror", lambda error: self.errors.append(str(error)))
 
     @classmethod
-    async def open(cls, browser: Browser, address: str, **device: Any) -> Player:
+    async def open(cls, browser: Browser, address: str, **device: Any) -> MiniAppPlayer:
         """Open the Mini App, on a phone screen by default, and wait for the room to load.
 
         Animations are off by default, because drawing them costs more than the rest of a test.

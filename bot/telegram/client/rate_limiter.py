@@ -27,9 +27,9 @@ from engine.lanes.server import read_script
 
 
 class Priority(IntEnum):
-    """Which calls go first at a rate limit. 0 is the highest priority."""
+    """Which calls go first at a rate limit."""
 
-    REVEAL = 0
+    HIGHEST = 0
     """The end of a round, its first board, or a board that somebody asked for."""
     MENU = 1
     ANSWER = 2

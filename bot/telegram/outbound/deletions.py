@@ -36,7 +36,7 @@ _log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class _Deletion:
+class _MessageDeletion:
     location: ChatLocation
     message_id: int
 
@@ -50,14 +50,14 @@ class _Deletion:
 
 
 async def schedule_notice(services: Services, location: ChatLocation, message_id: int) -> None:
-    await _schedule(services, _Deletion(location, message_id), _NOTICE_MS)
+    await _schedule(services, _MessageDeletion(location, message_id), _NOTICE_MS)
 
 
 async def schedule_old_board(services: Services, location: ChatLocation, message_id: int) -> None:
-    await _schedule(services, _Deletion(location, message_id), _OLD_BOARD_MS)
+    await _schedule(services, _MessageDeletion(location, message_id), _OLD_BOARD_MS)
 
 
-async def _schedule(services: Services, deletion: _Deletion, delay_ms: int) -> None:
+async def _schedule(services: Services, deletion: _MessageDeletion, delay_ms: int) -> None:
     """A deletion that is already scheduled keeps its time."""
     due_ms = services.clock.now_ms() + delay_ms
     key = redis_keys.DELETIONS
@@ -91,20 +91,20 @@ class MessageRemover:
         values = [now_ms, now_ms + _RETRY_MS, _BATCH_SIZE]
         claimed = await self._claim_due([redis_keys.DELETIONS], values)
         by_chat = defaultdict(list)
-        for deletion in map(_Deletion.decode, claimed):
+        for deletion in map(_MessageDeletion.decode, claimed):
             by_chat[deletion.location.chat_ref].append(deletion)
         for deletions in by_chat.values():
             await self._slots.acquire()
             self._tasks.spawn(self._remove_in_slot(deletions))
         return len(claimed) == _BATCH_SIZE
 
-    async def _remove_in_slot(self, deletions: Sequence[_Deletion]) -> None:
+    async def _remove_in_slot(self, deletions: Sequence[_MessageDeletion]) -> None:
         try:
             await self._remove_in_chat(deletions)
         finally:
             self._slots.release()
 
-    async def _remove_in_chat(self, deletions: Sequence[_Deletion]) -> None:
+    async def _remove_in_chat(self, deletions: Sequence[_MessageDeletion]) -> None:
         """Stop at the first temporary failure. The remaining messages are claimed again later."""
         redis = self._services.redis
         for deletion in deletions:
@@ -114,7 +114,7 @@ class MessageRemover:
             await forget_message(redis, deletion.location, deletion.message_id)
             await redis.zrem(redis_keys.DELETIONS, deletion.encode())
 
-    async def _remove(self, deletion: _Deletion) -> bool:
+    async def _remove(self, deletion: _MessageDeletion) -> bool:
         """Return False if a later attempt may succeed."""
         location = deletion.location
         if await self._services.redis.exists(redis_keys.chat_retry_after(location.chat_ref)):
@@ -145,9 +145,9 @@ class MessageRemover:
                 raise
         else:
             return True
-        wait = await self._rate_limiter.reserve_call(location, Priority.REVEAL)
+        wait = await self._rate_limiter.reserve_call(location, Priority.HIGHEST)
         if wait is not None:
             return False
         await self._bot.edit_message_reply_markup(location.chat_ref, message_id)
-        await self._rate_limiter.end_call(location, Priority.REVEAL)
+        await self._rate_limiter.end_call(location, Priority.HIGHEST)
         return True

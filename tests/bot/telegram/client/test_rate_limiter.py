@@ -77,7 +77,7 @@ async def end_calls(limiter: RateLimiter, numbers: range, retry_after_ms: int = 
 async def test_group_gets_five_calls_at_once_and_twenty_in_any_minute(
     limiter: RateLimiter, redis: Redis
 ) -> None:
-    times_ms = await call_greedily(limiter, redis, Priority.REVEAL)
+    times_ms = await call_greedily(limiter, redis, Priority.HIGHEST)
     assert find_shortest_span_ms(times_ms, 5) < 1_000
     assert find_shortest_span_ms(times_ms, 6) > 1_000
     assert 60_000 <= find_shortest_span_ms(times_ms, 21) < 61_000
@@ -96,7 +96,7 @@ async def test_reveal_and_next_board_find_a_call_in_a_group_at_its_limit(
     limiter: RateLimiter, priority: Priority
 ) -> None:
     await count_burst(limiter, priority)
-    assert await count_burst(limiter, Priority.REVEAL) == 2
+    assert await count_burst(limiter, Priority.HIGHEST) == 2
 
 
 async def test_menu_finds_a_call_beside_answers_and_leaves_one_for_a_reveal(
@@ -104,7 +104,7 @@ async def test_menu_finds_a_call_beside_answers_and_leaves_one_for_a_reveal(
 ) -> None:
     await count_burst(limiter, Priority.ANSWER)
     assert await count_burst(limiter, Priority.MENU) == 1
-    assert await count_burst(limiter, Priority.REVEAL) == 1
+    assert await count_burst(limiter, Priority.HIGHEST) == 1
 
 
 async def test_private_chat_gets_a_call_a_second_after_the_last_response(
@@ -113,7 +113,7 @@ async def test_private_chat_gets_a_call_a_second_after_the_last_response(
     assert await limiter.reserve_call(_PRIVATE, Priority.ANSWER) is None
     await redis.incrby("now_ms", 5_000)  # a slow call
     await limiter.end_call(_PRIVATE, Priority.ANSWER)
-    wait = await limiter.reserve_call(_PRIVATE, Priority.REVEAL)
+    wait = await limiter.reserve_call(_PRIVATE, Priority.HIGHEST)
     assert wait is not None
     assert wait.is_chat_limit
     assert wait.delay_ms == 1_000
@@ -144,7 +144,7 @@ async def test_there_is_no_global_limit_by_default(limiter: RateLimiter) -> None
 
 
 @pytest.mark.parametrize(
-    ("bound", "priority", "rate"), [(10, Priority.REVEAL, 10), (None, Priority.DIGEST, 20)]
+    ("bound", "priority", "rate"), [(10, Priority.HIGHEST, 10), (None, Priority.DIGEST, 20)]
 )
 async def test_processes_share_the_operators_bound_and_the_bulk_limit_despite_varying_latency(
     redis: Redis, bound: int | None, priority: Priority, rate: int
@@ -180,7 +180,7 @@ async def test_each_priority_leaves_a_scarce_call_to_the_next_higher_one(redis: 
     limiter = RateLimiter(redis, 28)
     refreshes = [limiter.reserve_call(group(number), Priority.REFRESH) for number in range(40)]
     assert (await asyncio.gather(*refreshes)).count(None) == 25
-    for priority in (Priority.ANSWER, Priority.MENU, Priority.REVEAL):
+    for priority in (Priority.ANSWER, Priority.MENU, Priority.HIGHEST):
         assert await limiter._try_call(group(100 + priority), priority) is None
         assert await limiter._try_call(group(200), priority) is not None
 
@@ -225,7 +225,7 @@ async def test_starving_refresh_gets_the_priority_of_an_answer(
 async def test_shorter_retry_after_does_not_end_a_longer_one(limiter: RateLimiter) -> None:
     await limiter.end_call(group(0), Priority.ANSWER, _NEVER_MS)
     await limiter.pause_chat(group(0), 1_000)  # a deletion was in flight beside the message
-    assert await limiter.read_chat_wait_ms(group(0), Priority.REVEAL) > 1_000
+    assert await limiter.read_chat_wait_ms(group(0), Priority.HIGHEST) > 1_000
 
 
 async def test_slow_mode_in_199_groups_at_once_causes_no_slowdown_however_often(

@@ -143,4 +143,4 @@ async def test_429_is_obeyed(redis: Redis, playing: Room) -> None:
     limits = RateLimiter(redis, None)
     async with limit_memory(redis):
         await limits.pause_chat(playing.location, 60_000)
-        assert await limits.reserve_call(playing.location, Priority.REVEAL)
+        assert await limits.reserve_call(playing.location, Priority.HIGHEST)

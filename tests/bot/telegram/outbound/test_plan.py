@@ -83,7 +83,7 @@ def test_new_notice_is_merged_deleted_and_dropped_after_its_round(room: Room) ->
 def test_reveal_goes_first_and_replaces_the_board_of_its_round(room: Room) -> None:
     reveal = replace(OVER, round=ROUND.id)
     call = plan(room, SettingsMenu(), SCORE, reveal, open_round=None)
-    assert (call.shows, call.priority, call.changes_board) == ([reveal], Priority.REVEAL, True)
+    assert (call.shows, call.priority, call.changes_board) == ([reveal], Priority.HIGHEST, True)
     assert [each.content for each in call.skipped] == [SCORE]
     assert call.must_arrive == call.messages
     assert not plan(room, OVER).changes_board, "the board already shows the next round"

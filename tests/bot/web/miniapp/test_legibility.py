@@ -7,7 +7,7 @@ from typing import Final
 from playwright.async_api import Browser
 
 from engine.game.themes import THEMES
-from testbed.browser import Player
+from testbed.browser import MiniAppPlayer
 
 MIN_PIXELS: Final = 40
 """Of a tile of 40 px. An outline that stands out has more."""
@@ -46,7 +46,7 @@ async def test_every_emoji_stands_out_from_every_mark_in_light_and_dark(
     address: str, browser: Browser
 ) -> None:
     viewport = {"width": 1_000, "height": 1_040}
-    ana = await Player.open(browser, address, viewport=viewport, bypass_csp=True)
+    ana = await MiniAppPlayer.open(browser, address, viewport=viewport, bypass_csp=True)
     emoji = list(chain.from_iterable(theme.emoji for theme in THEMES.values()))
     await ana.page.evaluate(_DRAW_TILES, [emoji, ["", "in_place", "elsewhere", "absent"]])
     for colours in ("light", "dark"):
