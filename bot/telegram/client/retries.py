@@ -28,7 +28,11 @@ def retry_telegram(log_event: str, stop: asyncio.Event, **log_fields: str) -> As
 
 
 async def attempt_call(call: Callable[[], Awaitable[None]], stop: asyncio.Event) -> bool:
-    """Make one attempt of ``retry_telegram``. Once ``stop`` is set, return False instead."""
+    """Make one attempt of ``retry_telegram``. Once ``stop`` is set, return False instead.
+
+    Raises:
+        UnknownTokenError: Telegram rejects the token.
+    """
     if stop.is_set():
         return False
     try:

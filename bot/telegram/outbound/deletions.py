@@ -65,6 +65,8 @@ async def _schedule(services: Services, deletion: _MessageDeletion, delay_ms: in
 
 
 class MessageRemover:
+    """Deletes old boards and notices once they are due."""
+
     def __init__(self, services: Services, client: TelegramClient) -> None:
         self._services = services
         self._bot = client.bot

@@ -35,7 +35,11 @@ _MESSAGE_GONE: Final = ("message to edit not found", "can't be edited", "message
 def classify(
     error: TelegramError, messages: Sequence[OutgoingMessage]
 ) -> delivery.DeliveryResult | None:
-    """Return what a failed call means for its messages, or None if they may have been sent."""
+    """Return what a failed call means for its messages, or None if they may have been sent.
+
+    Raises:
+        BadRequest: Telegram rejects the content.
+    """
     match error:
         case ChatMigrated():
             return delivery.ChatMoved(error.new_chat_id)

@@ -33,7 +33,11 @@ async def check_admin(services: Services, request: Request, ask_if_admin: AskIfA
 def require_admin(
     request: Request, reason: Reason, *, is_admin: bool | None, wanted: int = 0
 ) -> None:
-    """Refuse a member with ``reason``. ``is_admin`` is the answer of ``AskIfAdmin``."""
+    """Refuse a member with ``reason``. ``is_admin`` is the answer of ``AskIfAdmin``.
+
+    Raises:
+        RefusedError: the sender is no admin, or their rights are unknown.
+    """
     if is_admin is None:
         raise RefusedError(Reason.ADMIN_UNKNOWN)
     if not is_admin:
@@ -43,6 +47,7 @@ def require_admin(
 
 
 def check_bans_and_topic(request: Request, only_thread: int | None, bans: Collection[Ban]) -> None:
+    """Raise ``RefusedError`` if the sender is ignored or muted, or the game is in another topic."""
     if Ban.IGNORED in bans:
         raise RefusedError(Reason.IGNORED)
     # Telegram blocks the messages of muted members. If a message arrives, the mute is over.
@@ -76,11 +81,13 @@ async def is_ignored(services: Services, request: Request) -> bool:
 
 
 async def check_not_ignored(services: Services, request: Request) -> None:
+    """Raise ``RefusedError`` if the chat ignores the sender."""
     if await is_ignored(services, request):
         raise RefusedError(Reason.IGNORED)
 
 
 def check_not_paused(room: Room) -> None:
+    """Raise ``RefusedError`` if an admin or an operator has paused the room."""
     if room.paused_by_operator:
         raise RefusedError(Reason.PAUSED_BY_OPERATOR)
     if room.paused_by_chat:

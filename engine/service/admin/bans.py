@@ -25,7 +25,11 @@ async def ignore(services: Services, request: Request, account: Account) -> Outc
 
 
 async def add_ignored(work: UnitOfWork, room: Room, account: Account) -> None:
-    """Ignore an account in all topics of a locked room's chat, and stop listing its dailies."""
+    """Ignore an account in all topics of a locked room's chat, and stop listing its dailies.
+
+    Raises:
+        RefusedError: the chat already ignores too many accounts.
+    """
     await rooms.lock_chat(work.sql, room.chat)
     if len(await ban_store.list_ignored(work.sql, room.chat)) >= MAX_IGNORED:
         raise RefusedError(Reason.TOO_MANY_IGNORED, wanted=MAX_IGNORED)
