@@ -6,7 +6,6 @@ Redis has a marker that keeps bots from starting.
 """
 
 import asyncio
-import fcntl
 import os
 import shutil
 from collections.abc import Iterator
@@ -20,7 +19,7 @@ from rich.console import Console
 from rich.progress import Progress
 
 from bot.cli import archive
-from bot.cli.backup import File
+from bot.cli.backup import File, lock_folder
 from bot.errors import ProgramError
 from bot.runtime import logs, redis_dump, startup, valkey
 from bot.runtime.installation import WrongBotError, check_installation
@@ -108,9 +107,7 @@ def _make_scratch_folder(beside: Path) -> Iterator[Path]:
     with ExitStack() as stack:
         try:
             folder.mkdir(parents=True, exist_ok=True)
-            lock = os.open(folder.parent, os.O_RDONLY)
-            stack.callback(os.close, lock)
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            stack.enter_context(lock_folder(folder.parent))
             shutil.rmtree(folder)
             folder.mkdir()
         except BlockingIOError:

@@ -62,7 +62,8 @@ class Primary:
             self._probe = asyncio.create_task(self._probe_until_answered())
 
     async def close(self) -> None:
-        if self._probe is not None and self._probe.cancel():
+        if self._probe is not None and not self._probe.done():
+            self._probe.cancel()
             await asyncio.wait([self._probe])
 
     async def _wait_for_probe(self) -> None:
@@ -75,16 +76,11 @@ class Primary:
 
     async def _probe_until_answered(self) -> None:
         with suppress(Exception):  # a refusal is an answer, and the next caller gets its own
-            while not await self._answers():
-                pass
-
-    async def _answers(self) -> bool:
-        try:
-            connection = await self._race_hosts({"statement_cache_size": 0})
-        except TimeoutError:
-            return False
-        connection.terminate()
-        return True
+            while True:
+                with suppress(TimeoutError):
+                    connection = await self._race_hosts({"statement_cache_size": 0})
+                    connection.terminate()
+                    return
 
     async def _race_hosts(self, options: dict[str, Any]) -> asyncpg.Connection:
         """Try the hosts in staggered order. asyncpg would spend its timeout on a silent first host.
@@ -124,7 +120,10 @@ class Primary:
 
 def _abandon(attempt: asyncio.Task[asyncpg.Connection], winner: asyncpg.Connection | None) -> None:
     """Cancel an attempt, or close its connection unless it has won."""
-    if attempt.cancel() or attempt.cancelled() or attempt.exception():
+    if not attempt.done():
+        attempt.cancel()
+        return
+    if attempt.cancelled() or attempt.exception():
         return
     if attempt.result() is not winner:
         attempt.result().terminate()

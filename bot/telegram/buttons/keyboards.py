@@ -103,8 +103,11 @@ def build_keyboard(
     """Build the buttons of merged messages. Each keeps its own, and no button appears twice."""
     lines = [text for text in texts if Handling.LINE in text.handling]
     pages = [text for text in texts if Handling.LINE not in text.handling]
+    shown_texts = list(dict.fromkeys(lines))
+    if pages:  # only the newest page is shown
+        shown_texts.insert(0, pages[-1])
     rows: list[list[InlineKeyboardButton]] = []
-    for message in [*pages[-1:], *dict.fromkeys(lines)]:  # only the newest page is shown
+    for message in shown_texts:
         for row in _list_rows(renderer, room, message, bot_link):
             shown = set(chain(*rows))
             rows.append([button for button in row if button not in shown])

@@ -89,7 +89,9 @@ class Reachability:
         if silent_since_s is None or time.monotonic() - silent_since_s < _PROBE_AFTER_S:
             return
         is_reached_by_others = await self._ask_other_workers()
-        if await self._probe() or self._silent_since_s != silent_since_s:
+        is_reached = await self._probe()
+        has_other_answer = self._silent_since_s != silent_since_s
+        if is_reached or has_other_answer:
             return
         if self.is_cut_off and is_reached_by_others:
             self._abandon_calls()
@@ -108,7 +110,7 @@ class Reachability:
         return True
 
     async def _ask_other_workers(self) -> bool:
-        """Return whether one of them has just reached Telegram. Only hanging calls need to know."""
+        """Return whether another worker has just reached Telegram. Ask only if a call hangs."""
         if not self._calls:
             return False
         try:
@@ -118,7 +120,9 @@ class Reachability:
             return False
 
     async def _probe_for_other_workers(self) -> None:
-        if await self._redis.exists(redis_keys.TELEGRAM_IN_DOUBT) and await self._probe():
+        if not await self._redis.exists(redis_keys.TELEGRAM_IN_DOUBT):
+            return
+        if await self._probe():
             await self._set_flag(redis_keys.TELEGRAM_REACHED, _REACHED_MS)
 
     async def _set_flag(self, key: str, ttl_ms: int) -> None:

@@ -31,7 +31,7 @@ _MAX_CHATS: Final = 1_000
 
 @dataclass(slots=True)
 class _Second:
-    """A chat's texts with the same ``date``. The last two fields count only while it is shed."""
+    """A chat's texts with the same ``date``. Reads are counted only while the chat is shed."""
 
     sent: int = 0
     read: int = 0
@@ -73,7 +73,10 @@ class Shedder:
         self._queued_in_a_row += len(fresh)
         if len(updates) < _FULL_POLL:
             self._queued_in_a_row = 0
-        newly_shed = {update["update_id"] for update in fresh if self._must_shed(update, now_ms)}
+        newly_shed = set()
+        for update in fresh:
+            if self._count_and_decide(update, now_ms):
+                newly_shed.add(update["update_id"])
         if newly_shed:
             self._metrics.count_rejection(Rejection.SHED_TEXTS, len(newly_shed))
         self._shed_ids &= self._polled_ids
@@ -82,14 +85,15 @@ class Shedder:
             if update["update_id"] in self._shed_ids:
                 del update["message"]["text"]
 
-    def _must_shed(self, update: Json, now_ms: int) -> bool:
+    def _count_and_decide(self, update: Json, now_ms: int) -> bool:
+        """Count an update's text towards its chat's rate. Return whether to shed it."""
         match update.get("message"):
             case {
                 "chat": {"id": int(chat_ref)},
                 "from": {"id": int(sender_ref)},
                 "date": int(date_s),
                 "text": str(text),
-            } if _could_be_guess(text):
+            } if _is_sheddable(text):
                 second = self._count_text(chat_ref, date_s)
                 is_flooding = self._detect_flood(chat_ref, second, now_ms)
                 return is_flooding and not second.try_read(sender_ref)
@@ -118,7 +122,7 @@ class Shedder:
         return True
 
 
-def _could_be_guess(text: str) -> bool:
+def _is_sheddable(text: str) -> bool:
     """Conversation counts as a possible guess, because parsing every text would be too slow."""
     command = find_command(text)
     return command is None or command.check is Check.GUESS
