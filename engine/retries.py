@@ -10,7 +10,7 @@ from cachetools import TTLCache
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception, wait_random_exponential
 
 MAX_BACKOFF_S: Final = 2
-"""The longest wait for one of our own servers. A failover takes only a few seconds."""
+"""The longest wait for a server or the network. A failover takes only a few seconds."""
 
 _recent_warnings: Final = TTLCache[tuple[str, ...], None](maxsize=1_000, ttl=60)
 
