@@ -97,6 +97,11 @@ class PostgresServer:
                 self._launch()
             time.sleep(0.05)
 
+    def restart_as_standby(self) -> None:
+        (self._home / "data/standby.signal").touch()
+        self.kill()
+        self.start()
+
     def _is_answering(self) -> bool:
         if self.pid is None:
             return False
