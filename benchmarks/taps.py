@@ -1,6 +1,6 @@
 """Presses a second of ``codemojex up`` and of a plain aiogram bot. Used by docs/scaling.md.
 
-Both poll, while 200 groups of four tap whole guesses on a fixed schedule. A press counts if its
+Both poll, while 200 or more groups of four tap guesses on a fixed schedule. A press counts if its
 toast shows the emoji that the player has tapped. ``benchmarks/plain_bot.py`` says what the plain
 bot leaves out. If ``CODEMOJEX_BASELINE`` names another checkout, it runs as a third bot.
 """
@@ -8,6 +8,7 @@ bot leaves out. If ``CODEMOJEX_BASELINE`` names another checkout, it runs as a t
 import asyncio
 import gc
 import itertools
+import math
 import random
 import sys
 import time
@@ -28,7 +29,9 @@ from testbed.installation import find_baseline_python
 from testbed.player import open_groups
 from testbed.rounds import list_keys, live_boards
 
-_GROUPS: Final = 200
+_MIN_GROUPS: Final = 200
+_MAX_GROUP_RATE: Final = 18
+"""Presses a second. A faster group would use up its burst during the flood, and be shed."""
 _QUIET_GROUPS: Final = 30
 _QUIET_RATE: Final = 5
 """Typed guesses a second. Each quiet group then stays below its own rate limit."""
@@ -78,11 +81,12 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
 
 
 async def _play(run_bot: RunBot, flood_rate: float) -> _Run:
+    group_count = max(_MIN_GROUPS, math.ceil(flood_rate / _MAX_GROUP_RATE))
     async with FakeTelegram(is_unlimited=True) as telegram, run_bot(telegram):
-        chats = await open_groups(telegram, _GROUPS + _QUIET_GROUPS)
+        chats = await open_groups(telegram, group_count + _QUIET_GROUPS)
         gc.freeze()  # the fake keeps every message, and collecting would stall the schedule
-        tappers = _Tappers(chats[:_GROUPS])
-        typists = _Typists(chats[_GROUPS:])
+        tappers = _Tappers(chats[:group_count])
+        typists = _Typists(chats[group_count:])
         await tappers.tap(_STEADY_RATE, _WARM_UP_S)
         await asyncio.gather(
             tappers.tap(_STEADY_RATE, _STEADY_S),
