@@ -14,15 +14,15 @@ _EXIT_CODES: Final = {Status.PASS: 0, Status.FAIL: 1, Status.INCONCLUSIVE: 3}
 def _run(options: Options) -> int:
     try:
         from loadtest.report import Report  # noqa: PLC0415 - a wrong option is reported at once
-        from loadtest.runner import run_plans  # noqa: PLC0415 - the same
+        from loadtest.runner import run_specs  # noqa: PLC0415 - the same
     except ModuleNotFoundError as error:
         raise UsageError(f"{error.name} is not installed; `make flood` installs it") from None
 
-    report = Report(options.out, planned=len(options.plans))
+    report = Report(options.out, planned=len(options.specs))
     try:
-        run_plans(options, report)
+        run_specs(options, report)
     except KeyboardInterrupt:
-        if len(report.results) < len(options.plans):
+        if len(report.results) < len(options.specs):
             return 130
     finally:
         if report.results:

@@ -38,8 +38,8 @@ async def test_round_opens_even_if_the_simulator_stalls(
 async def test_observer_sees_the_topics_whose_rounds_open_late(
     telegram: FakeTelegram, run_bot: RunBot, redis_url: str, migrated_database_url: str
 ) -> None:
-    (plan,) = parse_options(["--scenario", "forum", "--rooms", "1"]).plans
+    (spec,) = parse_options(["--scenario", "forum", "--rooms", "1"]).specs
     async with run_bot(), open_observer(redis_url, migrated_database_url) as observer:
-        await Simulator(plan, telegram, None, observer).open_rounds()
+        await Simulator(spec, telegram, None, observer).open_rounds()
         assert await observer.count_updates() == 0
         assert len(observer._flooded) == 3, "a forum gets three open rounds"
