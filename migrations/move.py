@@ -51,7 +51,7 @@ class Target:
 
 @asynccontextmanager
 async def open_target(database: Database) -> AsyncIterator[Target]:
-    """Commit at the end, or roll back if an error was raised."""
+    """Open the transaction of a move. It commits at the end, or rolls back on an error."""
     async with open_transaction(database) as sql:
         await lock_migrations(sql)
         # The caller loads Redis in this transaction, which may take minutes.
@@ -69,7 +69,7 @@ async def count_rows(sql: Connection) -> dict[str, int]:
 
 
 def _remove_nuls(row: sa.RowMapping) -> dict[str, Any]:
-    """SQLite accepts a NUL in a text, but PostgreSQL doesn't."""
+    """Remove NUL characters from a row's texts. SQLite accepts them, but PostgreSQL doesn't."""
     values = dict(row)
     for name, value in values.items():
         if isinstance(value, str):

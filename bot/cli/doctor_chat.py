@@ -29,7 +29,7 @@ from engine.ids import PLAYER, ROOM, ROUND, PlayerId, RoomId, RoundId
 from engine.service.play.views import Board
 
 _INVALID_ID: Final = "doctor-test"
-"""Has the length of an ID without its prefix. A press on the board only shows a toast."""
+"""The test board's stand-in for an ID without its prefix. A press on it only shows a toast."""
 _ROUND_MS: Final = 600_000
 _GENERAL_TOPIC: Final = 1
 """Links name the General topic by this ID, which Telegram refuses in calls."""
@@ -55,10 +55,12 @@ _REMEDIES: Final = {
     "too many requests": "wait that many seconds, and try again",
     "message to edit not found": "exempt the bot from other bots that delete messages",
 }
-"""By lowercase fragments of Telegram's error descriptions. The first match applies."""
+"""Advice for Telegram's errors, by lowercase fragments of their text. The first match applies."""
 
 
 class Report(Protocol):
+    """Receives the result of each check."""
+
     def ok(self, text: str) -> None: ...
 
     def problem(self, text: str) -> None: ...
@@ -194,7 +196,8 @@ class _ChatCheck:
             raise _StepFailedError from None
 
     def _explain(self, error: TelegramError, fallback_remedy: str) -> str:
-        """Quote the response itself, because python-telegram-bot rewords Telegram's errors."""
+        """Describe a failed call and its remedy."""
+        # Quote the response itself, because python-telegram-bot rewords Telegram's errors.
         body = cast("AiohttpRequest", self._bot.request).last_error_body
         try:
             response = json.loads(body)
@@ -215,7 +218,7 @@ def _find_remedy(status: int, description: str) -> str:
 
 
 def _may_write(chat: ChatFullInfo, member: ChatMember) -> bool:
-    """A member who is not an admin needs both its own permission and the group's."""
+    """Whether a non-admin may write. That takes both its own permission and the chat's."""
     if isinstance(member, ChatMemberRestricted) and not member.can_send_messages:
         return False
     return chat.permissions is None or bool(chat.permissions.can_send_messages)

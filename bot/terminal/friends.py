@@ -48,7 +48,7 @@ class SimulatedPlayer:
             await self.session.send(self.name, "".join(round_.theme.emoji_of(guess)))
 
     def _may_win(self, round_: Round) -> bool:
-        """A chat's first round is always left to the newcomer."""
+        """Whether the person's head start is over. A chat's first round is always left to them."""
         played_s = 60 * round_.minutes - self.session.time_left_ms() / 1_000
         return round_.number > 1 and played_s > _HEAD_START * self.pace_s
 

@@ -12,7 +12,10 @@ from babel import Locale
 ENGLISH: Final = "en"
 _PLACEHOLDER: Final = re.compile(r"\{\{(\w+)\}\}")
 _COMMAND: Final = re.compile(r"<code>/.*?</code>|(?<!\S)/[a-z]+")
-"""An example with arguments stands in ``<code>``, or a tap would send the command without them."""
+"""Matches a command in a sentence.
+
+An example with arguments stands in ``<code>``, or a tap would send the command without them.
+"""
 _CODE_TAG: Final = re.compile(r"</?code>")
 
 Sentences = Mapping[str, str]
@@ -52,7 +55,7 @@ def _read_translations() -> Mapping[str, Sentences]:
 
 
 TRANSLATIONS: Final[Mapping[str, Sentences]] = _read_translations()
-"""By lowercase language tag, such as ``en`` or ``pt-br``."""
+"""Each language's sentences, by lowercase language tag, such as ``en`` or ``pt-br``."""
 
 
 @cache

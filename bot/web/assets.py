@@ -13,6 +13,8 @@ _MEDIA_TYPES: Final = {".js": "text/javascript", ".css": "text/css"}
 
 
 class Asset:
+    """A static file in memory. It is sent compressed to clients that accept gzip."""
+
     def __init__(self, content: bytes, media_type: str) -> None:
         self._content = content
         self._compressed = gzip.compress(content)

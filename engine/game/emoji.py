@@ -22,7 +22,7 @@ _JOINED_EMOJI: Final = regex.compile(rf"(?:{_EMOJI.pattern})(?:\ufe0f?\u200d(?:{
 
 
 def strip_invisible(text: str) -> str:
-    """``text`` without white space, variation selectors, zero-width and bidi characters."""
+    """Remove white space, variation selectors, and zero-width and bidi characters."""
     return _INVISIBLE.sub("", text)
 
 

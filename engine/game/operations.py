@@ -11,6 +11,8 @@ Values = Mapping[str, int | str | None]
 
 
 class Verb(StrEnum):
+    """The kind of an operator's action, as stored in the audit trail."""
+
     PAUSE = "pause"
     RESUME = "resume"
     SET = "set"
@@ -22,14 +24,17 @@ class Verb(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Operator:
+    """The person who took an action, and the tool that they used."""
+
     name: str
     tool: Literal["console", "terminal"]
 
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """``target`` is the ID of a room, ``plan NAME``, ``all rooms``, or names console links.
+    """An operator's change, with the values before and after it.
 
+    ``target`` is the ID of a room, ``plan NAME``, ``all rooms``, or names console links.
     ``player`` is set if a drain deleted only the guesses of this player.
     """
 
@@ -56,7 +61,10 @@ RoomKind = Literal["all", "paused", "limited", "unreachable"]
 
 @dataclass(frozen=True, slots=True)
 class RoomFilter:
-    """``search`` is a room ID or a case-insensitive substring of a chat title."""
+    """Selects the rooms that an operator wants to list.
+
+    ``search`` is a room ID, Telegram's chat ID, or a case-insensitive part of a chat's title.
+    """
 
     search: str = ""
     kind: RoomKind = "all"

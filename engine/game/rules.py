@@ -40,7 +40,7 @@ SIZES: Final[Mapping[str, Size]] = {
     "normal": Size("normal", 5, 12, par=6),
     "classic": Size("classic", 6, 16, par=7),
 }
-"""From the smallest to the largest."""
+"""The sizes of regular rounds by name, from the smallest to the largest."""
 DAILY: Final = Size("daily-5", 5, 10, par=4, max_guesses=6)
 """The size reserved for dailies."""
 ALL_SIZES: Final[Mapping[str, Size]] = {**SIZES, DAILY.name: DAILY}
@@ -51,13 +51,16 @@ def find_size(places: int) -> Size:
 
 
 def next_size(size: Size) -> Size:
-    """The next larger size, or the largest."""
+    """Return the next larger size, or ``size`` if it is the largest."""
     larger = [other for other in SIZES.values() if other.places > size.places]
     return larger[0] if larger else size
 
 
 def count_points(secret: Sequence[str], guess: Sequence[str]) -> int:
-    """An emoji in its place is worth 100, and 20 less for each place away; an absent emoji 0."""
+    """Score a guess in points.
+
+    An emoji earns 100 in its place, 20 less for each place away, and 0 if it is not in the code.
+    """
     points = 0
     for place, code in enumerate(guess):
         if code in secret:
@@ -74,7 +77,10 @@ class Mark(StrEnum):
 
 
 def mark_places(secret: Sequence[str], guess: Sequence[str]) -> tuple[Mark, ...]:
-    """Unlike in Wordle, every copy of an emoji that is in the code is green or yellow."""
+    """Mark each emoji of a guess as in place, elsewhere or absent.
+
+    Unlike in Wordle, every copy of an emoji that is in the code is green or yellow.
+    """
     marks = []
     for hidden, guessed in zip(secret, guess, strict=True):
         if guessed == hidden:
@@ -87,12 +93,15 @@ def mark_places(secret: Sequence[str], guess: Sequence[str]) -> tuple[Mark, ...]
 
 
 def percent(points: int, places: int) -> int:
-    """The score that players see: points / places, rounded half up."""
+    """Return the score that players see: points / places, rounded half up."""
     return (2 * points + places) // (2 * places)
 
 
 def count_daily_stars(guess_count: int) -> int:
-    """A solved daily earns at most 5, so copying the answer earns no more than two guesses."""
+    """Return the stars for a solved daily.
+
+    The maximum is 5, so copying the answer earns no more than solving it in two guesses.
+    """
     return min(7 - guess_count, 5)
 
 

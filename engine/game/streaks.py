@@ -9,7 +9,7 @@ _WEEK: Final = 7
 
 
 class Streaks(NamedTuple):
-    """Both count solved days. ``current`` is 0 after a break."""
+    """The current and the longest streak, in solved days. ``current`` is 0 after a break."""
 
     current: int
     best: int

@@ -25,7 +25,10 @@ _LARGEST_CITIES: Final = frozenset(
 
 
 class Zone(NamedTuple):
-    """``country`` is an ISO 3166 code. ``is_whole_country``: the country has no other zone."""
+    """A time zone that the settings menu offers.
+
+    ``country`` is an ISO 3166 code. ``is_whole_country``: the country has no other zone.
+    """
 
     info: ZoneInfo
     country: str

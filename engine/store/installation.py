@@ -11,14 +11,17 @@ from engine.store.tables import installation
 
 @dataclass(frozen=True, slots=True)
 class Installation:
-    """``id`` is random. ``bot_ref`` is Telegram's ID of the bot, which a new token keeps."""
+    """The identity that ties a database and a Redis to one bot.
+
+    ``id`` is random. ``bot_ref`` is Telegram's ID of the bot, which a new token keeps.
+    """
 
     id: str
     bot_ref: int
 
 
 async def find(sql: Connection) -> Installation | None:
-    """Return None if no bot has run on this database yet."""
+    """Return the database's installation, or None if no bot has run on it yet."""
     found = await sql.execute(sa.select(installation.c.id, installation.c.bot_ref))
     row = found.mappings().first()
     if row is None:

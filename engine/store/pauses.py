@@ -64,7 +64,7 @@ async def find_due(sql: Connection, now_ms: int, limit: int) -> list[PauseScope]
 
 
 async def lift_due(sql: Connection, scope: PauseScope, now_ms: int) -> bool:
-    """Return False if the pause was lifted or extended meanwhile."""
+    """Lift a pause whose time is up. Return False if it was lifted or extended meanwhile."""
     columns = scope.table.c
     is_due = columns.paused_by_chat & (columns.pause_ends_ms <= now_ms)
     return await _update(sql, scope, is_due, paused_by_chat=False, paused_by=None)

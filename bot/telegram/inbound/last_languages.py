@@ -32,7 +32,7 @@ class LastLanguages:
             sender["language_code"] = await self._read_language(sender["id"])
 
     async def _read_language(self, account_ref: int) -> str:
-        """Return an empty string if the language is unknown."""
+        """Return an account's last language, or an empty string if it is unknown."""
         language = self._languages.get(account_ref)
         if language is None:
             language = await self._read_private(account_ref) or ""

@@ -11,7 +11,10 @@ from engine.lanes import REDIS_ERRORS
 from engine.retries import is_set_within
 
 LOCK_S: Final = 12
-"""Longer than a poll and its timeout. A standby waits this long for a poller that has died."""
+"""How long the lock lasts without a renewal.
+
+It is longer than a poll and its timeout. A standby waits this long for a poller that has died.
+"""
 _RENEW_INTERVAL_S: Final = 1
 """A busy bot polls many times a second, and need not renew its lock each time."""
 

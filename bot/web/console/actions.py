@@ -15,7 +15,10 @@ from engine.service.core.context import Services
 from engine.service.operators import actions, overview, status
 
 MAX_ROOMS: Final = 1_000
-"""Each room needs a transaction, and proxies typically time out after a minute."""
+"""The most rooms that one action may affect.
+
+Each room needs a transaction, and proxies typically time out after a minute.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +85,10 @@ async def run_action(services: Services, operator: Operator, form: ActionForm) -
 
 
 async def _find_remaining_rooms(services: Services, form: ActionForm) -> list[RoomId]:
-    """``/deleteme`` may have deleted a private room since the confirmation was shown."""
+    """Return the form's rooms that still exist.
+
+    ``/deleteme`` may have deleted a private room since the confirmation was shown.
+    """
     rooms = await directory.read_rooms(services, form.rooms)
     if not rooms:
         raise HTTPException(404, "No room matches any more.")

@@ -28,6 +28,8 @@ M = TypeVar("M", bound=BaseModel)
 
 
 class RoomsQuery(BaseModel):
+    """The search text and the kind of room by which the list of rooms is filtered."""
+
     search: _Text = ""
     kind: RoomKind = "all"
 
@@ -37,10 +39,14 @@ class RoomsQuery(BaseModel):
 
 
 class RoomQuery(BaseModel):
+    """The query of a room's page."""
+
     room: _Room
 
 
 class HistoryQuery(BaseModel):
+    """The query of the history page. By default it selects the newest entries of all rooms."""
+
     room: _Room | None = None
     older_than: _Action | None = None
 

@@ -117,7 +117,8 @@ def _encode(view: RoomView) -> bytes:
 
 
 def _list_fields(view: Any) -> dict[str, Any]:
-    """``dataclasses.asdict`` would copy each guess, which takes longer than reading it."""
+    """Return a dataclass's fields by name."""
+    # ``dataclasses.asdict`` would copy each guess, which takes longer than reading it.
     return {each.name: getattr(view, each.name) for each in fields(view)}
 
 

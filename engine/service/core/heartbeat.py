@@ -199,6 +199,7 @@ class TimesByLoad(dict[str, TimeCounts]):
         super().__init__({load: TimeCounts() for load in RoomLoad})
 
     def add(self, reported: _ReportedTimes) -> None:
+        """Add the times of one process's record."""
         for load, times in self.items():
             times.update(dict(reported.get(load, [])))
 
@@ -218,6 +219,7 @@ class Processes:
     webhook_refusal: str | None = None
 
     def add(self, record: Record, now_ms: int) -> None:
+        """Add a process's record. If it is over a minute old, only events and rejections count."""
         self.events |= {event for event, until_ms in record.events.items() if until_ms > now_ms}
         for counts in _keep_recent(record.rejections, now_ms).values():
             self.rejections.update(counts)
@@ -240,12 +242,13 @@ def _keep_recent(by_minute: dict[str, dict[str, int]], now_ms: int) -> dict[str,
 
 
 async def read_records(redis: RedisClient) -> list[Record]:
+    """Read the records of all processes, including recently stopped ones."""
     texts: Any = await redis.mget([redis_keys.heartbeat(node) for node in range(ids.NODES)])
     return [_parse_record(text) for text in texts if text is not None]
 
 
 def _parse_record(text: bytes) -> Record:
-    """Ignore the fields that a newer version has added."""
+    """Parse a record's JSON, and ignore the fields that a newer version has added."""
     fields = json.loads(text)
     return Record(**{name: fields[name] for name in Record.__slots__ if name in fields})
 
