@@ -69,6 +69,7 @@ async def test_help_lists_the_commands_of_the_menu(
         await group.send(ana, "/help")
         help_page = await group.wait_for("Commands")
     listed = re.findall(r"^/(\w+)", help_page.text, re.MULTILINE)
-    menu = [command["command"] for command in telegram.commands["all_private_chats"]]
+    commands = telegram.commands["all_private_chats"] + telegram.commands["all_chat_administrators"]
+    menu = {command["command"] for command in commands}
     assert sorted(listed) == sorted(menu)
     telegram.assert_clean()

@@ -65,9 +65,11 @@ export function draw() {
   const { round } = state;
   document.body.dataset.state = stateName();
   document.body.classList.toggle("daily", !!round?.isDaily);
+  document.body.classList.toggle("paused", !!state.pausedBy);
   if (round) chooseColours(round.rows);
   drawTitle();
   changeText($("headline"), headlineText(round));
+  changeText($("pause"), state.pausedBy ? text(`paused_by_${state.pausedBy}`) : "");
   if (isDailyOver()) drawDailyEnding();
   else if (!round || round.state === "over") drawEnding();
   if (!round) return;
@@ -97,7 +99,7 @@ function drawTitle() {
 
 /** The headline states the task until the round is over, and then its result. */
 function headlineText(round) {
-  if (!round) return text("no_round");
+  if (!round) return text(state.pausedBy ? "paused" : "no_round");
   if (round.state === "over") return round.isDaily ? dailyHeading(round) : roundHeading(round);
   if (round.state !== "open") return text(round.state);
   return text("hidden", { places: round.worth.length });
@@ -282,7 +284,8 @@ function roundRowElement(row) {
 
 export function drawClock(leftMs) {
   const { round } = state;
-  const hasClock = round && round.state !== "over" && !round.isDaily;
+  // During a pause, the round's time would be mistaken for the pause's.
+  const hasClock = ["open", "counting"].includes(round?.state) && !round.isDaily;
   const time = hasClock ? clockText(leftMs + 999) : "";
   changeText($("clock"), time);
   $("clock").classList.toggle("hot", !!time && round.state === "open" && leftMs <= 30_000);

@@ -111,9 +111,10 @@ async function goToNextRound(size) {
 
 // --- Room updates
 
-export function receive({ title, is_private: isPrivate, now_ms: nowMs, round: news }) {
+export function receive({ title, is_private: isPrivate, paused_by: pausedBy, now_ms: nowMs, round: news }) {
   state.isRefused = false;
   state.isPrivate = isPrivate;
+  state.pausedBy = pausedBy;
   state.title = title;
   $("problem").textContent = "";
   if (state.latest?.id !== news?.id) state.latest = news && new Round();
@@ -141,15 +142,16 @@ export function showProblem(problem) {
   if (!problem) return notify(text("reconnecting"));
   saveDraft();
   state.isRefused = true;
+  state.pausedBy = null;
   state.latest = null;
   show(null); // the last guesses are for members only
   $("problem").textContent = problem;
 }
 
-/** The time that a round has left. It is over while the last guesses are counted. */
+/** The time that an open round has left, or 0 in any other state. */
 function leftMsOf(round) {
   if (round?.state === "open") return Math.max(0, round.endsAt - performance.now());
-  return round?.state === "paused" ? round.leftMs : 0;
+  return 0;
 }
 
 function tick() {

@@ -5,6 +5,7 @@ import { loadDraft, storeDraft } from "./drafts.js";
 export const state = {
   title: "", // the chat's
   isPrivate: false, // whether this is the player's own chat with the bot, which has the daily
+  pausedBy: null, // "operator", "admin" or "player", while the room is paused
   latest: null, // the room's newest round
   round: null, // the round on screen: after its end it stays until the player goes on
   draft: [], // for each place a button (an index into the round's keyboard), or null

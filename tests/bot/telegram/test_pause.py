@@ -1,0 +1,44 @@
+"""What a chat shows during a pause, and after it."""
+
+import pytest
+
+from testbed.fake_telegram import Chat, FakeTelegram, User
+from testbed.rounds import live_boards, start_round
+from testbed.waiting import wait_until
+from tests.bot.running import RunBot
+
+pytestmark = pytest.mark.usefixtures("large_burst", "no_chat_limits")
+
+
+async def test_paused_title_has_no_time_and_the_keys_return_at_the_end_of_the_chat(
+    run_bot: RunBot, group: Chat, ana: User
+) -> None:
+    async with run_bot() as bot:
+        await start_round(bot, group, ana)
+        await group.send(ana, "/pause 5")
+        paused = await group.wait_for("⏸")
+        assert paused.text.splitlines()[0].endswith("Round 1 · paused")
+        await group.send(ana, "/resume")
+        notice = await group.wait_for("resumed the game")
+        await wait_until(lambda: live_boards(group)[-1].id > notice.id, "the board has moved")
+        assert "Guess" in live_boards(group)[-1].labels
+
+
+async def test_private_chat_never_mentions_an_admin(
+    run_bot: RunBot, telegram: FakeTelegram, ana: User
+) -> None:
+    private = telegram.private(ana)
+    advice = "The game is paused. Send /resume to continue."
+    async with run_bot():
+        await private.send(ana, "/start")
+        welcome = await private.wait_for("Welcome")
+        await private.send(ana, "/pause")
+        await private.wait_for("You paused the game.")
+        await private.send(ana, "/today")
+        await private.wait_for(advice)
+        press = await private.press(ana, welcome, "Today's code")
+        assert await press.answer == advice
+        await private.send(ana, "/help")
+        help_page = await private.wait_for("/settings")
+    assert "/pause" not in help_page.text
+    assert not [sent.text for sent in private.sent if "admin" in sent.text.lower()]
