@@ -132,7 +132,7 @@ async def play_in_the_chat_and_the_mini_app(page: Page, home: Path) -> None:
 async def check_printed_command_finds_the_room(command: str, home: Path) -> None:
     process = await asyncio.create_subprocess_shell(command, cwd=home, stdout=PIPE)
     output, _ = await process.communicate()
-    assert re.search(r"ROM\w+ .*Friday Friends", output.decode())
+    assert re.search(r"ROM\w+ .*Flooders", output.decode())
 
 
 async def check_other_sites_are_shut_out(url: str, telegram_url: str) -> None:
@@ -186,6 +186,8 @@ async def test_your_guess_waits_behind_the_flood_with_fifo_and_overtakes_it_with
 
     await page.route("**/act", shorten_flood)
     await page.set_viewport_size({"width": 390, "height": 780})
+    await send(page, "/pause")  # the page's first hint
+    await expect(page.get_by_role("log")).to_contain_text("paused the game")
     assert not await does_your_guess_overtake(page, "fifo")
     await expect(page.locator("#fifo dl .slow")).to_be_visible()
     for wait in await page.locator("dd").all():
