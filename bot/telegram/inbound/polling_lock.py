@@ -16,7 +16,7 @@ LOCK_S: Final = 12
 It is longer than a poll and its timeout. A standby waits this long for a poller that has died.
 """
 _RENEW_INTERVAL_S: Final = 1
-"""A busy bot polls many times a second, and need not renew its lock each time."""
+"""The shortest time between renewals. A busy bot polls many times a second."""
 
 
 class PollingLock:
