@@ -18,6 +18,7 @@ async def test_paused_title_has_no_time_and_the_keys_return_at_the_end_of_the_ch
         await group.send(ana, "/pause 5")
         paused = await group.wait_for("⏸")
         assert paused.text.splitlines()[0].endswith("Round 1 · paused")
+        assert "Tap" not in paused.text
         await group.send(ana, "/resume")
         notice = await group.wait_for("resumed the game")
         await wait_until(lambda: live_boards(group)[-1].id > notice.id, "the board has moved")
@@ -34,8 +35,9 @@ async def test_private_chat_never_mentions_an_admin(
         welcome = await private.wait_for("Welcome")
         await private.send(ana, "/pause")
         await private.wait_for("You paused the game.")
-        await private.send(ana, "/today")
-        await private.wait_for(advice)
+        for times, command in enumerate(["/today", "/board", "/endgame", "/seal"], 1):
+            await private.send(ana, command)
+            await private.wait_for(advice, times)
         press = await private.press(ana, welcome, "Today's code")
         assert await press.answer == advice
         await private.send(ana, "/help")
