@@ -10,9 +10,11 @@ import traceback
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qsl
 
+from pydantic_core import to_json
+
 from testbed.fake_telegram.errors import ApiError
 from testbed.fake_telegram.faults import Fault
-from testbed.fake_telegram.http_messages import read_http, to_json
+from testbed.fake_telegram.http_messages import read_http
 from testbed.fake_telegram.methods import Call
 from testbed.fake_telegram.text import Json
 
@@ -87,7 +89,7 @@ class Server:
         self._telegram.calls[method, status] += 1
         injected = None if fault is _NO_FAULT else fault
         self._telegram.on_call(Call(method, content, answer, injected))
-        body = fault.body or to_json(answer).encode()
+        body = fault.body or to_json(answer)
         kind = "text/html" if fault.body else "application/json"
         head = f"HTTP/1.1 {status} -\r\nContent-Type: {kind}\r\nContent-Length: {len(body)}\r\n"
         if fault.date:
