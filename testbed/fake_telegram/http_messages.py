@@ -1,6 +1,10 @@
 """Minimal HTTP: keep-alive connections and bodies with a Content-Length."""
 
 import asyncio
+import json
+from typing import Final
+
+to_json: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
 async def read_http(reader: asyncio.StreamReader) -> tuple[str, dict[str, str], bytes]:

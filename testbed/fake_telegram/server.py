@@ -10,8 +10,6 @@ import traceback
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qsl
 
-from pydantic_core import to_json
-
 from testbed.fake_telegram.errors import ApiError
 from testbed.fake_telegram.faults import Fault
 from testbed.fake_telegram.http_messages import read_http
@@ -89,7 +87,7 @@ class Server:
         self._telegram.calls[method, status] += 1
         injected = None if fault is _NO_FAULT else fault
         self._telegram.on_call(Call(method, content, answer, injected))
-        body = fault.body or to_json(answer)
+        body = fault.body or self._telegram.encode_response(answer)
         kind = "text/html" if fault.body else "application/json"
         head = f"HTTP/1.1 {status} -\r\nContent-Type: {kind}\r\nContent-Length: {len(body)}\r\n"
         if fault.date:
