@@ -99,7 +99,7 @@ class Inspector:
     async def count_busy_groups(self) -> int:
         """Count the groups on the ring plus the groups with jobs in flight.
 
-        With a ceiling above 1, a group can count twice.
+        Unless the queue is exclusive, a group can count twice.
         """
         counts = await self._server.run(
             ("ZCARD", f"{self._prefix}served"), ("ZCARD", f"{self._prefix}gactive")

@@ -8,6 +8,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 
 from bot.texts.operators import format_age, format_time, format_title, format_values
 from bot.web.console.trends import WINDOW_S, Point
+from engine.service.core.limits import SCORING_BATCH
 
 
 def place_points(history: list[Point], current: float, min_top: float) -> list[tuple[float, float]]:
@@ -47,6 +48,7 @@ def load_templates() -> Environment:
         counted=_format_count,
         place_points=place_points,
     )
+    templates.globals["SCORING_BATCH"] = SCORING_BATCH
     return templates
 
 

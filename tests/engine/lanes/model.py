@@ -3,10 +3,11 @@
 The caller passes in the server's time and its random retry times.
 """
 
+import math
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
-from engine.lanes import Admission, Exclusive, Job, Settlement, Submission
+from engine.lanes import Admission, Job, Settlement, Submission
 from tests.engine.lanes.state import State
 
 MAX_DUE_ENTRIES = 64
@@ -16,9 +17,13 @@ MAX_DUE_ENTRIES = 64
 class Model:
     """A queue; its ``state`` is what the server should hold."""
 
-    def __init__(self, *, ceiling: int, cap: int, lane_cap: int, max_attempts: int) -> None:
+    def __init__(
+        self, *, ceiling: int, cap: int, lane_cap: int, max_attempts: int, lap_jobs: int | None
+    ) -> None:
+        """A queue with ``lap_jobs`` is exclusive."""
         self.state = State()
         self._ceiling = ceiling
+        self._lap_jobs = lap_jobs
         self._caps = cap, lane_cap
         self._max_attempts = max_attempts
         self._visit: tuple[str, int] | None = None
@@ -62,13 +67,15 @@ class Model:
         self._append(it.job_id, seq)
         return Admission.ENQUEUED
 
-    def claim(self, count: int, lease_ms: int, now: int, exclusive: Exclusive | None) -> list[str]:
+    def claim(self, count: int, lease_ms: int, now: int, max_groups: int | None) -> list[str]:
         state = self.state
         self._process_due_entries(now)
         if self.is_paused or not state.ring:
             return []
-        if exclusive:
-            return self._claim_laps(count, lease_ms, now, exclusive)
+        if self._lap_jobs:
+            head = state.ring[: min(count, max_groups or count)]
+            quantum = self._choose_quantum(head, count, self._lap_jobs)
+            return self._claim_whole_visits(head, quantum, count, lease_ms, now)
         if self._visit and self._visit[0] != state.ring[0]:
             self._visit = None
         taken: list[str] = []
@@ -88,30 +95,27 @@ class Model:
             self._forget_if_idle(group)
         return taken
 
-    def _claim_laps(self, count: int, lease_ms: int, now: int, exclusive: Exclusive) -> list[str]:
-        """Take the longest first lap that fits, and repeat a whole lap while the claim is small."""
+    def _choose_quantum(self, head: Sequence[str], count: int, lap_jobs: int) -> int:
         state = self.state
+        total = sum(state.gweight.get(group, 1) if group in head else 1 for group in state.ring)
+        running = [lease[:14] for lease in state.active]
+        heaviest = max(int(state.gweight.get(group, 1)) for group in [*head, *running])
+        return min(math.ceil(lap_jobs / total), max(count // heaviest, 8))
 
-        def list_lap(groups: Iterable[str]) -> list[str]:
-            """Name each group once for every job that it gets."""
-            lap = []
-            for group in groups:
-                share = int(state.gweight.get(group, 1)) * exclusive.quantum
-                lap += [group] * min(share, len(state.pending[group]), count)
-            return lap
-
-        groups = state.ring[: exclusive.max_groups]
-        while len(list_lap(groups)) > count:
-            groups.pop()
+    def _claim_whole_visits(
+        self, head: Sequence[str], quantum: int, count: int, lease_ms: int, now: int
+    ) -> list[str]:
+        """Visit each group once, and stop before a visit that doesn't fit."""
+        state = self.state
         taken: list[str] = []
-        enough = 16 if groups == state.ring else 1
-        while len(taken) < enough and 0 < len(list_lap(groups)) <= count - len(taken):
-            taken += [self._lease(group, lease_ms, now) for group in list_lap(groups)]
-        self._visit = None
-        for group in groups:
+        for group in head:
+            share = quantum * state.gweight.get(group, 1)
+            size = min(share, len(state.pending[group]), self._count_free_slots(group))
+            if taken and len(taken) + size > count:
+                break
+            taken += [self._lease(group, lease_ms, now) for _ in range(int(min(size, count)))]
             self._leave(group)
             self._forget_if_idle(group)
-        self._join(groups, now)
         return taken
 
     def _lease(self, group: str, lease_ms: int, now: int) -> str:
@@ -341,6 +345,8 @@ class Model:
 
     def _count_free_slots(self, group: str) -> float:
         in_flight = sum(lease.startswith(group) for lease in self.state.active)
+        if self._lap_jobs and in_flight:
+            return 0
         return self.state.glimit.get(group, self._ceiling) - in_flight
 
     def _join(self, groups: Iterable[str], now: int) -> None:

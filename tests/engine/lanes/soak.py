@@ -16,7 +16,7 @@ from typing import Any
 from redis.asyncio import Redis
 
 from bot.runtime.valkey import EmbeddedValkey
-from engine.lanes import Exclusive, Job, Lanes, Submission
+from engine.lanes import Job, Lanes, Submission
 from engine.lanes.scripts import Scripts
 from tests.engine.lanes.model import Model, count_by_group
 from tests.engine.lanes.naming import job, player, room
@@ -39,18 +39,26 @@ class Soak:
         self._redis = redis
         self._random = random.Random(seed)
         max_attempts = self._random.choice([None, 3])
-        ceiling = 1 if seed % 2 else 3  # exclusive claims need 1
+        is_exclusive = seed % 2 == 1
+        lap_jobs = self._random.choice([6, 16, 200]) if is_exclusive else None
+        ceiling = 100 if is_exclusive else self._random.choice([1, 3])
         self._lanes = Lanes(
             redis,
             "cm",
             job_kind="JOB",
             ceiling=ceiling,
+            is_exclusive=is_exclusive,
+            lap_jobs=lap_jobs,
             cap=CAP,
             lane_cap=LANE_CAP,
             max_attempts=max_attempts,
         )
         self._model = Model(
-            ceiling=ceiling, cap=CAP, lane_cap=LANE_CAP, max_attempts=max_attempts or 0
+            ceiling=ceiling,
+            cap=CAP,
+            lane_cap=LANE_CAP,
+            max_attempts=max_attempts or 0,
+            lap_jobs=lap_jobs,
         )
         self._claimed: list[Job] = []
         self._jobs = 0
@@ -88,7 +96,7 @@ class Soak:
             count_by_group(expected.active),
             count_by_group(expected.schedule),
         )
-        check_invariants(actual, self._lanes.ceiling)
+        check_invariants(actual, self._lanes.ceiling, is_exclusive=self._lanes.is_exclusive)
         for field in fields(actual):
             if field.name not in {"state", "wake"}:
                 assert getattr(actual, field.name) == getattr(expected, field.name), field.name
@@ -132,12 +140,12 @@ class Soak:
     async def _claim(self) -> None:
         count = self._random.randint(1, self._max_claimed)
         lease_ms = self._random.randint(1, 20_000)
-        exclusive = None
-        if self._lanes.ceiling == 1 and self._random.random() < 0.3:
+        max_groups = None
+        if self._lanes.is_exclusive and self._random.random() < 0.3:
             count = self._random.choice([count, 20, 100])
-            exclusive = Exclusive(self._random.randint(1, 6), self._random.choice([1, 1, 3]))
-        jobs = await self._lanes.claim(count, lease_ms, exclusive=exclusive)
-        expected = self._model.claim(count, lease_ms, await self._now(1), exclusive)
+            max_groups = self._random.randint(1, 6)
+        jobs = await self._lanes.claim(count, lease_ms, max_groups=max_groups)
+        expected = self._model.claim(count, lease_ms, await self._now(1), max_groups)
         assert [it.id for it in jobs] == expected
         self._claimed += jobs
 
@@ -173,7 +181,7 @@ class Soak:
                 await lanes.limit(group, ceiling)
                 model.limit(group, ceiling, await self._now())
             case 2:
-                weight = self._random.choice([None, 2, 5])
+                weight = self._random.choice([None, 2, 5, 30])
                 await lanes.weight(group, weight)
                 model.weight(group, weight)
             case 3:

@@ -6,6 +6,8 @@ from typing import Any
 
 from redis.asyncio import Redis
 
+from engine.lanes.jobs import parse_lease
+
 BASE = "emq:{cm}:"
 _DUMP = """
 local dump = {}
@@ -84,7 +86,7 @@ async def travel(redis: Redis, ms: int) -> None:
     await redis.rpush(f"{BASE}wake", 1)
 
 
-def check_invariants(state: State, ceiling: int) -> None:
+def check_invariants(state: State, ceiling: int, *, is_exclusive: bool) -> None:
     """Assert the invariants that hold after every script."""
     in_flight = Counter(lease[:14] for lease in state.active)
     assert in_flight == state.gactive, "gactive matches the leases"
@@ -101,6 +103,10 @@ def check_invariants(state: State, ceiling: int) -> None:
         if group not in state.paused and group not in state.held
         if in_flight[group] < state.glimit.get(group, ceiling)
     }
+    if is_exclusive:
+        servable -= set(in_flight)
+        claims = {parse_lease(lease.encode()) for lease in state.active}
+        assert len(claims) == len(in_flight), "no two claims have jobs of one group"
     assert sorted(state.ring) == sorted(servable), (
         "a group is on the ring once if it can be served, else not at all"
     )

@@ -7,7 +7,7 @@ from collections.abc import Awaitable
 import pytest
 from redis.asyncio import Redis
 
-from engine.lanes import Exclusive, Lanes, Settlement, Submission
+from engine.lanes import Job, Lanes, Settlement, Submission
 from tests.engine.lanes.naming import job, player, room
 from tests.engine.lanes.state import BASE, read_state, travel
 
@@ -43,59 +43,100 @@ async def _measure(lanes: Lanes, redis: Redis, free: int, blocked: int) -> list[
     ]
 
 
+@pytest.mark.parametrize("is_exclusive", [False, True])
 async def test_command_count_does_not_depend_on_the_number_of_groups(
-    lanes: Lanes, redis: Redis
+    redis: Redis, *, is_exclusive: bool
 ) -> None:
-    few = await _measure(lanes, redis, free=16, blocked=0)
+    lanes = Lanes(redis, "cm", job_kind="JOB", is_exclusive=is_exclusive, lap_jobs=8)
+    few = await _measure(lanes, redis, free=24, blocked=0)
     assert await _measure(lanes, redis, free=1_000, blocked=0) == few
-    assert await _measure(lanes, redis, free=16, blocked=1_000) == few
+    assert await _measure(lanes, redis, free=24, blocked=1_000) == few
 
 
-async def _fill(redis: Redis, groups: int, each: int) -> Lanes:
-    """Return a queue for exclusive claims, in which every group has a backlog."""
-    lanes = Lanes(redis, "cm", job_kind="JOB", ceiling=1)
+async def _fill(redis: Redis, groups: int, each: int, lap_jobs: int | None = 192) -> Lanes:
+    """Return an exclusive queue in which every group has a backlog."""
+    lanes = Lanes(redis, "cm", job_kind="JOB", ceiling=96, is_exclusive=True, lap_jobs=lap_jobs)
     numbers = range(groups * each)
     await lanes.enqueue_many(Submission(room(it % groups), job(it), b"") for it in numbers)
     return lanes
 
 
-async def test_exclusive_claim_keeps_each_group_until_its_jobs_are_settled(redis: Redis) -> None:
-    lanes = await _fill(redis, groups=2, each=10)
-    claimed = await lanes.claim(100, 60_000, exclusive=Exclusive())
+def _count_by_group(jobs: list[Job]) -> Counter[str]:
+    return Counter(each.group for each in jobs)
+
+
+async def test_exclusive_queue_serves_no_group_until_its_jobs_are_settled(redis: Redis) -> None:
+    lanes = await _fill(redis, groups=2, each=10, lap_jobs=16)
+    claimed = await lanes.claim(100, 60_000)
     first, second, *others = [it for it in claimed if it.group == room(0)]
     await lanes.release(others)
     await lanes.complete([first])
-    assert await lanes.claim(100, 60_000, exclusive=Exclusive()) == []
+    assert await lanes.claim(100, 60_000) == []
     await lanes.complete([second])
-    again = await lanes.claim(100, 60_000, exclusive=Exclusive())
+    again = await lanes.claim(100, 60_000)
     assert [it.id for it in again] == [job(number) for number in range(4, 20, 2)]
 
 
-@pytest.mark.parametrize(("groups", "size"), [(1, 16), (5, 20), (40, 40), (150, 100)])
-async def test_exclusive_claim_grows_with_the_groups_and_not_with_their_backlogs(
-    redis: Redis, groups: int, size: int
+@pytest.mark.parametrize(
+    ("groups", "visits"), [(1, [96]), (4, [48] * 2), (20, [10] * 9), (200, [1] * 96)]
+)
+async def test_exclusive_visits_get_shorter_as_more_groups_wait(
+    redis: Redis, groups: int, visits: list[int]
 ) -> None:
-    lanes = await _fill(redis, groups, each=30)
-    assert len(await lanes.claim(100, 60_000, exclusive=Exclusive())) == size
+    lanes = await _fill(redis, groups, each=2_000 // groups)
+    assert list(_count_by_group(await lanes.claim(96, 60_000)).values()) == visits
 
 
-@pytest.mark.parametrize("count", [10, 20, 100])
-async def test_exclusive_claims_keep_the_weights_exact(redis: Redis, count: int) -> None:
-    lanes = await _fill(redis, groups=3, each=100)
+async def test_exclusive_visit_without_a_lap_takes_the_groups_ceiling(redis: Redis) -> None:
+    lanes = await _fill(redis, groups=3, each=100, lap_jobs=None)
+    await lanes.limit(room(1), 2)
+    claimed = await lanes.claim(1_000, 60_000)
+    assert _count_by_group(claimed) == {room(0): 96, room(1): 2, room(2): 96}
+
+
+async def test_weights_count_while_exclusive_groups_compete_for_two_slots(redis: Redis) -> None:
+    lanes = await _fill(redis, groups=3, each=1_000)
     for number, weight in enumerate([8, 3, 1]):
         await lanes.weight(room(number), weight)
-    served: list[str] = []
-    while len(served) < 120:
-        jobs = await lanes.claim(count, 60_000, exclusive=Exclusive())
-        served += [it.group for it in jobs]
-        await lanes.complete(jobs)
-    shares = Counter(served[:120])
-    assert [shares[room(number)] for number in range(3)] == [80, 30, 10]
+    slots = [await lanes.claim(96, 60_000) for _ in range(2)]
+    served: list[Job] = []
+    while len(served) < 1_440:
+        oldest = slots.pop(0)
+        served += oldest
+        slots.append(await lanes.claim(96, 60_000, completed=oldest))
+    assert _count_by_group(served) == {room(0): 960, room(1): 360, room(2): 120}
 
 
-async def test_exclusive_claim_is_refused_if_the_ceiling_would_let_others_in(lanes: Lanes) -> None:
-    with pytest.raises(ValueError, match="ceiling=1"):
-        await lanes.claim(100, 60_000, exclusive=Exclusive())
+async def test_heavy_group_in_flight_leaves_the_others_visits_of_eight(redis: Redis) -> None:
+    lanes = await _fill(redis, groups=2, each=200)
+    await lanes.weight(room(0), 100)
+    assert _count_by_group(await lanes.claim(96, 60_000)) == {room(0): 96}
+    assert _count_by_group(await lanes.claim(96, 60_000)) == {room(1): 8}
+
+
+async def test_queue_becomes_exclusive_with_jobs_in_flight_and_a_visit_unfinished(
+    lanes: Lanes, redis: Redis
+) -> None:
+    await lanes.enqueue_many(Submission(room(it % 2), job(it), b"") for it in range(40))
+    await lanes.weight(room(1), 3)
+    _running, unfinished = await lanes.claim(2, 60_000)
+    await lanes.complete([unfinished])
+    exclusive = Lanes(redis, "cm", job_kind="JOB", is_exclusive=True)
+    assert _count_by_group(await exclusive.claim(96, 60_000)) == {room(1): 8}
+    assert await lanes.audit() == []
+
+
+async def test_audit_takes_an_exclusive_group_in_flight_off_the_ring(redis: Redis) -> None:
+    lanes = await _fill(redis, groups=1, each=10, lap_jobs=2)
+    await lanes.claim(96, 60_000)
+    await redis.rpush(f"{BASE}ring", room(0))
+    assert await lanes.audit(repair=True) == [f"the ring has {room(0)} 1 times, not 0"]
+    assert await lanes.claim(96, 60_000) == []
+
+
+async def test_max_groups_is_refused_unless_the_queue_is_exclusive(lanes: Lanes) -> None:
+    with pytest.raises(ValueError, match="is_exclusive=True"):
+        await lanes.claim(100, 60_000, max_groups=1)
 
 
 async def test_idle_queue_is_not_written_to(redis: Redis) -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from engine.game.operations import RoomFilter
 from engine.ids import JOB, UPDATE
-from engine.lanes import Exclusive, Submission
+from engine.lanes import Submission
 from engine.service.core.context import Services
 from engine.service.core.updates import urgent_group_of_chat
 from engine.service.operators import backlogs
@@ -39,13 +39,22 @@ async def test_state_says_why_guesses_wait(services: Services) -> None:
     assert (await read_first_room(services)).state is RoomState.NO_WORKER
 
 
+async def test_guesses_behind_a_small_batch_of_their_room_wait_at_its_ceiling(
+    services: Services,
+) -> None:
+    room, _ = await open_room(services, -1, guesses=1)
+    await claim(services)
+    await room.post(await room.wrong(1))
+    assert (await read_first_room(services)).state is RoomState.AT_CEILING
+
+
 async def test_room_is_not_served_while_its_updates_wait(services: Services) -> None:
     await open_room(services, -1, guesses=1)
     await claim(services)
     assert (await read_first_room(services)).state is RoomState.SERVED
     await queue_updates(services, -1, 3)
     assert (await read_first_room(services)).state is RoomState.WAITING
-    await services.updates.queues[0].claim(1, 60_000, exclusive=Exclusive())
+    await services.updates.queues[0].claim(1, 60_000)
     assert (await read_first_room(services)).state is RoomState.MANY_UPDATES
     await report_process(services, "worker")
     assert (await read_first_room(services)).state is RoomState.NO_BOT

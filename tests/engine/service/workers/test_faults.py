@@ -10,6 +10,7 @@ from sqlalchemy import select, text, update
 
 from engine.game.model import Account
 from engine.service.core.context import Outcome, Services
+from engine.service.core.limits import SCORING_BATCH
 from engine.service.play.rounds import end_due_rounds
 from engine.service.workers.maintenance import Maintenance
 from engine.store.tables import rounds
@@ -66,6 +67,17 @@ async def test_locked_round_delays_only_its_own_guesses_and_keeps_their_order(
         await wait_until(locked.is_over, "the locked round is won", poll_ms=20)
     assert (await locked.round()).guess_count == 2
     assert (await services.guesses.stats()).failures == 0
+
+
+async def test_concurrent_batches_share_no_room(services: Services) -> None:
+    for room in await open_rooms(services, 4):
+        guess = await room.wrong()
+        for number in range(60):
+            await room.post(guess, Account(100 + number % 2, "Player"))
+    (lanes,) = services.guesses.queues
+    first, second = [await lanes.claim(SCORING_BATCH, 60_000) for _ in range(2)]
+    assert second
+    assert {job.group for job in first}.isdisjoint(job.group for job in second)
 
 
 @on_postgres
