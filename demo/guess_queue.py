@@ -13,7 +13,10 @@ from testbed.fake_telegram.chats import unix_ms
 from testbed.fifo import FifoLanes, replace_queues
 
 _PACE_MS: Final = 100
-"""Ten guesses a second, which even a busy machine reaches. static/index.html quotes the rate."""
+"""Ten guesses a second. static/index.html quotes the rate.
+
+A busy machine scores slightly fewer, because a turn skips a room that still has a guess in flight.
+"""
 
 
 class _FloodWindow(heartbeat.TimeWindow):
