@@ -12,6 +12,8 @@ _EXIT_CODES: Final = {Status.PASS: 0, Status.FAIL: 1, Status.INCONCLUSIVE: 3}
 
 
 def _run(options: Options) -> int:
+    for warning in options.warnings:
+        sys.stderr.write(f"flood: {warning}\n")
     try:
         from loadtest.report import Report  # noqa: PLC0415 - a wrong option is reported at once
         from loadtest.runner import run_specs  # noqa: PLC0415 - the same
