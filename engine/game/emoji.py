@@ -31,6 +31,11 @@ def find_emoji(bare_text: str) -> list[str]:
     return _EMOJI.findall(bare_text)
 
 
+def count_emoji(text: str) -> int:
+    """Count emoji as people see them: one that is joined from several counts once."""
+    return len(_JOINED_EMOJI.findall(text))
+
+
 def replace_emoji(text: str, replace: Callable[[str], str]) -> str:
     """Replace each emoji as people see it: one that is joined from several counts once."""
     return _JOINED_EMOJI.sub(lambda match: replace(match[0]), text)

@@ -1,5 +1,6 @@
 """Reverse proxies in front of the bot, and outbound proxies between the bot and Telegram."""
 
+import asyncio
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -66,6 +67,23 @@ async def send_credentials_to_stopped_bot(url: str, log: Path) -> None:
         ]
     assert [response.status_code for response in responses] == [502, 502, 502]
     await wait_until(lambda: "/page/stream" in log.read_text(), "the last request is logged")
+
+
+@pytest.mark.slow
+async def test_proxy_may_take_six_seconds_to_connect(
+    telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def answer_late(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        await asyncio.sleep(6)
+        writer.write(b"HTTP/1.1 418 Late\r\n\r\n")
+        writer.close()
+
+    async with await asyncio.start_server(answer_late, "127.0.0.1", 0) as proxy:
+        _, port = proxy.sockets[0].getsockname()
+        monkeypatch.setenv("HTTPS_PROXY", f"http://127.0.0.1:{port}")
+        with pytest.raises(NotSentError, match="the proxy answered 418"):
+            await call_get_me(telegram, "https://telegram.invalid")
 
 
 async def test_shipped_caddyfile_logs_failed_requests_without_credentials(
