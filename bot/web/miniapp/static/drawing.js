@@ -7,7 +7,7 @@ import { drawEnding, roundHeading } from "./ending.js";
 import { describeRow, legendElements, rulesElements } from "./marks.js";
 import { chooseColours, nameOf, paint } from "./players.js";
 import { speak } from "./speech.js";
-import { clearStage, drawStage } from "./stage.js";
+import { drawStage, layOutStage } from "./stage.js";
 import { isClearable, isFull, scoredDraft, state } from "./state.js";
 import { clockText, percentOf, pointsText, text } from "./texts.js";
 
@@ -36,7 +36,7 @@ export function layOut() {
   $("board").replaceChildren();
   $("board").ariaLabel = text(isDaily ? "daily_board" : "board");
   if (isDaily) layOutDaily();
-  clearStage();
+  layOutStage(state.round);
   $("legend").replaceChildren(...legendElements());
   $("rules").replaceChildren(...rulesElements(state.round));
   $("seal").lastChild.textContent = commitment;

@@ -24,6 +24,11 @@ async def secret_buttons(room: Room) -> list[int]:
     return [round_.keyboard.index(code) for code in round_.secret]
 
 
+async def secret_emoji(room: Room) -> list[str]:
+    round_ = await room.round()
+    return list(round_.theme.emoji_of(round_.secret))
+
+
 async def post_buttons(room: Room, buttons: Sequence[int], account: Account = BEN) -> None:
     """Type a guess in the chat, given as button indexes, and wait until it is scored.
 
