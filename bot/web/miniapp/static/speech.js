@@ -3,7 +3,7 @@
 import { findStandings } from "./codes.js";
 import { dailyHeading } from "./daily.js";
 import { $ } from "./elements.js";
-import { roundHeading } from "./ending.js";
+import { roundHeading, starsText } from "./ending.js";
 import { describeRow } from "./marks.js";
 import { state } from "./state.js";
 import { pointsText, text } from "./texts.js";
@@ -51,5 +51,5 @@ function endSentence(round) {
   const heading = round.isDaily ? dailyHeading(round) : roundHeading(round);
   if (!secret) return heading;
   const code = secret.map(button => keyboard[button][1]).join(" ");
-  return `${heading}. ${text("code_was", { code })}`;
+  return `${heading}. ${text("code_was", { code })} ${starsText(round)}`;
 }
