@@ -8,6 +8,7 @@ from typing import Final
 
 import regex
 
+from bot.web.logo import LOGO_URL
 from engine.game.emoji import find_emoji, split_at_emoji, strip_invisible
 from testbed.fake_telegram import Chat, Message, User
 from testbed.fake_telegram.text import Json
@@ -25,16 +26,23 @@ def list_visible(chat: Chat) -> list[Message]:
 def draw(message: Message, viewer: User) -> str:
     """Return a message and its buttons as HTML. ``static/chat.css`` has the style."""
     name = ""
+    avatar = ""
     if message.sender and message.sender is not viewer and message.chat.kind != "private":
         name = message.sender.first_name
+        avatar = _draw_avatar(message.sender, message.chat)
     rows = ""
     for row in message.keyboard:
         rows += f'<div class="row">{"".join(map(_draw_button, row))}</div>'
     kind = "buttons" if rows else ""
     if message.sender is viewer:
         kind = "mine"
-    avatar = f'<span class="avatar" aria-hidden="true">{escape(name[0])}</span>' if name else ""
     return f'<section class="{kind}">{_draw_bubble(message, name)}{rows}{avatar}</section>'
+
+
+def _draw_avatar(sender: User, chat: Chat) -> str:
+    if sender is chat.telegram.bot:
+        return f'<img class="avatar" src="{LOGO_URL}" alt="">'
+    return f'<span class="avatar" aria-hidden="true">{escape(sender.first_name[0])}</span>'
 
 
 def _draw_bubble(message: Message, name: str) -> str:

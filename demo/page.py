@@ -12,7 +12,7 @@ from starlette.datastructures import MutableHeaders
 from starlette.middleware import Middleware
 from starlette.middleware.trustedhost import TrustedHostMiddleware
 from starlette.requests import Request
-from starlette.responses import JSONResponse, RedirectResponse, Response
+from starlette.responses import FileResponse, JSONResponse, RedirectResponse, Response
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
@@ -20,6 +20,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from bot.telegram.buttons import callback_data
 from bot.telegram.buttons.links import TODAY, link_daily
 from bot.web.console.access import VALID_S, Grant
+from bot.web.logo import LOGO_FILE
 from bot.web.miniapp.access import LocalAccess
 from bot.web.miniapp.app import MiniApp
 from demo.chat import STATIC, draw, list_visible
@@ -41,7 +42,7 @@ _TAPPING_S: Final = 15
 """For this long after a press, you are probably still tapping a guess."""
 _START_TIMEOUT_MS: Final = 120_000
 """In Docker Compose, the bot starts at the same time as the demo."""
-_POLICY: Final = "default-src 'self'; style-src 'self' 'unsafe-inline'; img-src data:"
+_POLICY: Final = "default-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:"
 """The page shows the bot's HTML as it is, so inline scripts must not run."""
 
 
@@ -139,6 +140,7 @@ class Demo:
                 Route("/state", self._show_state),
                 Route("/act", self._act, methods=["POST"]),
                 Route("/console", self._open_console),
+                Route("/logo.svg", FileResponse(LOGO_FILE)),
                 Mount("/app", miniapp.app),
                 Mount("/", StaticFiles(directory=STATIC, html=True)),
             ],

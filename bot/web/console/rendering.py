@@ -8,6 +8,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 
 from bot.texts.operators import format_age, format_time, format_title, format_values
 from bot.web.console.trends import WINDOW_S, Point
+from bot.web.logo import LOGO_URL
 from engine.service.core.limits import SCORING_BATCH
 
 
@@ -49,6 +50,7 @@ def load_templates() -> Environment:
         place_points=place_points,
     )
     templates.globals["SCORING_BATCH"] = SCORING_BATCH
+    templates.globals["LOGO_URL"] = LOGO_URL
     return templates
 
 
