@@ -15,10 +15,9 @@ export function isSlow(run, wait) {
   return wait.sender === "you" && findEnd(run, wait) - wait.sent_s > SLOW_S;
 }
 
-/** `run` is undefined until the first flood. */
 export function drawPlot(svg, run) {
   const { width, height } = svg.getBoundingClientRect();
-  const waits = run?.waits ?? [];
+  const { waits } = run;
   const bottom = height - MARGIN.bottom;
   const rowHeight = (bottom - MARGIN.top) / Math.max(MIN_ROWS, waits.length);
   const x = (seconds) => MARGIN.left + (Math.min(seconds, SPAN_S) / SPAN_S) * (width - MARGIN.left);

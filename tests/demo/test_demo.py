@@ -12,6 +12,7 @@ from typing import Final
 import pytest
 from playwright.async_api import Page, Route, expect
 
+from bot.web.logo import LOGO_FILE, LOGO_URL
 from engine.game.rules import DAILY
 from engine.game.themes import THEMES
 from testbed.browser import open_browser
@@ -28,7 +29,9 @@ _KEEP_TOASTS: Final = """() => {
 _FLOOD_S: Final = 6
 _READ_OVERFLOW: Final = """() => {
     const { scrollWidth, scrollHeight } = document.documentElement;
-    return [scrollWidth - innerWidth, scrollHeight - innerHeight];
+    const panel = document.querySelector(".panel");
+    const hiddenInPanel = panel.scrollHeight - panel.clientHeight;
+    return [scrollWidth - innerWidth, scrollHeight - innerHeight + hiddenInPanel];
 }"""
 
 
@@ -54,6 +57,26 @@ def read_secret(home: Path, size: str) -> tuple[str, ...]:
         rounds = database.execute("SELECT theme, secret FROM rounds WHERE size = ?", [size])
         theme, codes = rounds.fetchone()
     return THEMES[theme].emoji_of(codes.split())
+
+
+async def check_first_screen_explains_the_game_and_the_queues(page: Page) -> None:
+    await expect(page.get_by_role("banner")).to_contain_text("Crack the hidden emoji code")
+    await expect(page.locator("#group").get_by_text("Try /pause")).to_be_in_viewport()
+    for queue, place in (("fifo", "last"), ("lanes", "second")):
+        figure = page.locator(f"#{queue} figure")
+        await expect(figure).to_be_in_viewport(ratio=1)
+        await expect(figure).to_contain_text(f"scored {place}. An illustration")
+    await expect(page.locator(".panel :is(dl, svg, .method):visible")).to_have_count(0)
+
+
+async def check_logo_is_the_icon_and_the_bots_picture(page: Page) -> None:
+    icon = await page.locator("link[rel=icon]").get_attribute("href")
+    response = await page.request.get(f"{page.url}{icon}")
+    assert await response.body() == LOGO_FILE.read_bytes()
+    avatar = page.locator(".avatar").first
+    await expect(avatar).to_have_attribute("src", LOGO_URL)
+    for image in (avatar, page.locator("h1 img")):
+        await image.evaluate("image => image.decode()")  # fails if the policy blocks it
 
 
 async def check_daily_counts_for_group(page: Page, home: Path) -> None:
@@ -155,6 +178,8 @@ async def test_visitor_plays_other_sites_are_shut_out_and_a_dead_bot_ends_the_de
     async with start_demo(tmp_path) as demo:
         url = await demo.read_url()
         async with open_page(url) as page:
+            await check_first_screen_explains_the_game_and_the_queues(page)
+            await check_logo_is_the_icon_and_the_bots_picture(page)
             await play_in_the_chat_and_the_mini_app(page, tmp_path)
         await check_printed_command_finds_the_room(demo.operator_command, tmp_path)
         bot = await demo.wait_for_bot()
@@ -177,6 +202,14 @@ async def does_your_guess_overtake(page: Page, queue: str) -> bool:
     return bool(yours["scored_s"] < earlier["scored_s"])
 
 
+async def check_results_replace_illustrations(page: Page, remaining: list[str]) -> None:
+    for queue in ("fifo", "lanes"):
+        await expect(page.locator(f"#{queue} figure")).to_be_visible(visible=queue in remaining)
+        await expect(page.locator(f"#{queue} svg")).to_be_visible(visible=queue not in remaining)
+    await expect(page.get_by_text("Each bar is a guess")).to_be_visible()
+    assert await page.evaluate(_READ_OVERFLOW) == [0, 0]
+
+
 async def test_your_guess_waits_behind_the_flood_with_fifo_and_overtakes_it_with_the_lanes(
     page: Page,
 ) -> None:
@@ -190,10 +223,13 @@ async def test_your_guess_waits_behind_the_flood_with_fifo_and_overtakes_it_with
     await expect(page.get_by_role("log")).to_contain_text("paused the game")
     assert not await does_your_guess_overtake(page, "fifo")
     await expect(page.locator("#fifo dl .slow")).to_be_visible()
-    for wait in await page.locator("dd").all():
+    for wait in await page.locator("#fifo dd").all():
         await expect(wait).to_be_in_viewport(ratio=1)
+    await page.set_viewport_size(LAPTOP)
+    await check_results_replace_illustrations(page, remaining=["lanes"])
     assert await does_your_guess_overtake(page, "lanes")
     await expect(page.locator("dd", has_text=" s")).to_have_count(4)
+    await check_results_replace_illustrations(page, remaining=[])
     await page.locator("#fifo button").click()  # Ctrl-C must also end a running flood
 
     await page.goto(f"{page.url}console")
