@@ -44,6 +44,25 @@ def test_commands_keep_only_their_options(text: str, kept: str) -> None:
     assert reduce_input(text, "our_bot", is_private=False) == kept
 
 
+@pytest.mark.parametrize(
+    ("text", "kept"),
+    [
+        ("/newgame @wordle_bot 5", None),
+        ("/top 10 @Wordle_Bot", None),
+        ("/pause 5, @music_bot!", None),
+        ("@wordle_bot /guess 🍎🍐🍊🍋", None),
+        ("/g 🍎🍐🍊🍋 @wordle_bot", None),
+        ("/newgame @wordle_bot @our_bot 5", "/newgame@our_bot 5"),
+        ("/newgame@our_bot 5 @wordle_bot", "/newgame@our_bot 5"),
+        ("/ignore @talbot", "/ignore _"),
+        ("/newgame @ben", "/newgame _"),
+        ("/newgame ben@talbot", "/newgame _"),
+    ],
+)
+def test_command_that_mentions_only_other_bots_is_theirs(text: str, kept: str | None) -> None:
+    assert reduce_input(text, "our_bot", is_private=False) == kept
+
+
 def test_command_keeps_neither_author_nor_text_of_the_message_that_it_replies_to() -> None:
     location = {"message_id": 1, "date": 1, "chat": {"id": -1, "type": "group"}}
     replied = location | {"text": "hi", "from": {"id": 2, "is_bot": False, "first_name": "Ben"}}

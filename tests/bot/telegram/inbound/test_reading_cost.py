@@ -34,6 +34,7 @@ _PARTS: Final = {
     "numbers": "1 ",
     "options": "easy ",
     "mentions": "@our_bot ",
+    "other bots": ", @a_bot",
 }
 
 
