@@ -89,6 +89,7 @@ class Inspector:
 
     async def find_stuck_groups(self, lease_ms: int) -> set[str]:
         """Return the groups with a job that has been in flight for longer than ``lease_ms``."""
+        check_range("lease_ms", lease_ms, 0)
         entries = await self.read_entries(State.IN_FLIGHT)
         if not entries:  # reading the clock would write to an idle queue
             return set()
@@ -108,6 +109,7 @@ class Inspector:
 
     async def count_due_jobs(self, within_ms: int) -> int:
         """Count the scheduled jobs that become due within this time."""
+        check_range("within_ms", within_ms, 0)
         until_us = await self.now_us() + within_ms * 1_000
         (count,) = await self._server.run(("ZCOUNT", f"{self._prefix}schedule", "-inf", until_us))
         return int(count)
@@ -121,7 +123,7 @@ class Inspector:
             BadId: waiting jobs were requested without a ``group``.
         """
         check_range("count", count, 0, sys.maxsize)
-        entries = (await self.read_entries(state, group))[:count]
+        entries = await self.read_entries(state, group, count)
         if not entries:
             return []
         job_ids = [find_job_id(entry, state) for entry in entries]
@@ -142,6 +144,7 @@ class Inspector:
         This reads every group with a backlog. The totals are read last, and atomically, so a job
         that is claimed meanwhile still appears in them.
         """
+        check_range("top", top, 0, sys.maxsize)
         depths = await self.count_waiting_by_group()
         deepest = heapq.nlargest(top, depths, key=depths.__getitem__)
         shown = dict.fromkeys([*deepest, *map(ids.check, groups)])
@@ -187,14 +190,19 @@ class Inspector:
         )
         return {group.decode() for group in set().union(*found)}
 
-    async def read_entries(self, state: State, group: str | None = None) -> list[bytes]:
-        """Read the entries of a state, of a group or the whole queue, as in ``functions.lua``."""
+    async def read_entries(
+        self, state: State, group: str | None = None, count: int = sys.maxsize
+    ) -> list[bytes]:
+        """Read a state's first entries, of a group or the whole queue, as in ``functions.lua``."""
         if group is not None:
             ids.check(group, argument="group")
-        (entries,) = await self._server.run(("ZRANGE", self._build_key(state, group), 0, -1))
-        if state is State.WAITING or group is None:
-            return list(entries)
-        return [entry for entry in entries if entry.startswith(group.encode())]
+        if group is not None and state is not State.WAITING:
+            return list(await self._scripts.run("read_entries", _KEYS[state], group, count))
+        key = self._build_key(state, group)
+        if count == 0:  # ZRANGE would take -1 for the last entry
+            return []
+        (entries,) = await self._server.run(("ZRANGE", key, 0, count - 1))
+        return list(entries)
 
     def _parse_group(self, group: str, row: list[Any]) -> GroupStats:
         waiting, in_flight, ceiling, weight, oldest_us, payload, lease_us, is_paused = row

@@ -7,7 +7,7 @@ from collections.abc import Awaitable
 import pytest
 from redis.asyncio import Redis
 
-from engine.lanes import Job, Lanes, Settlement, Submission
+from engine.lanes import Job, Lanes, Settlement, State, Submission
 from tests.engine.lanes.naming import job, player, room
 from tests.engine.lanes.state import BASE, read_state, travel
 
@@ -245,6 +245,20 @@ async def test_stats_describe_the_queue_and_its_deepest_groups(lanes: Lanes, red
         (room(4), 0, 1, False),
     ]
     assert 60_000 <= stats.deepest[0].oldest_ms < 120_000
+
+
+@pytest.mark.parametrize("state", [State.WAITING, State.SCHEDULED])
+async def test_browse_downloads_about_as_much_as_it_returns(
+    lanes: Lanes, redis: Redis, state: State
+) -> None:
+    delay_ms = 60_000 if state is State.SCHEDULED else 0
+    jobs = [Submission(room(n % 2), job(n), b"", delay_ms=delay_ms) for n in range(4_000)]
+    await lanes.enqueue_many(jobs)
+    await redis.config_resetstat()
+    assert await lanes.inspector.browse(state, room(1), count=0) == []
+    assert [it.id for it in await lanes.inspector.browse(state, room(1), count=1)] == [job(1)]
+    stats = await redis.info("stats")
+    assert stats["total_net_output_bytes"] < 10_000
 
 
 async def test_rewrite_reaches_every_page_of_a_long_queue(lanes: Lanes) -> None:

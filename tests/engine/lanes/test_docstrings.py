@@ -9,8 +9,6 @@ import textwrap
 import pytest
 from redis.asyncio import Redis
 
-import engine.lanes
-from engine.ids import IdMinter
 from engine.lanes import Lanes, Worker
 from testbed.waiting import TIMEOUT_S
 
@@ -20,6 +18,5 @@ async def test_example_runs(documented: type, redis: Redis) -> None:
     (example,) = re.findall(r"::\n(.*?)\n\w", inspect.getdoc(documented) or "", re.DOTALL)
     assert "assert " in example
     code = compile(textwrap.dedent(example), "example", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
-    names = {**vars(engine.lanes), "asyncio": asyncio, "ids": IdMinter(node=0), "redis": redis}
     async with asyncio.timeout(TIMEOUT_S):
-        await eval(code, names)  # noqa: S307 - our own docstring
+        await eval(code, {"redis": redis})  # noqa: S307 - our own docstring

@@ -1,4 +1,7 @@
-"""The server's clock was ahead, and is set back."""
+"""The server's clock is slow to read, or was ahead and is set back."""
+
+import asyncio
+import time
 
 import pytest
 
@@ -9,7 +12,7 @@ from engine.ids import UPDATE
 from engine.lanes import Submission
 from engine.service.admin.pause import end_due_pauses
 from engine.service.core import updates
-from engine.service.core.context import Outcome, Services
+from engine.service.core.context import Outcome, QueueClock, Services
 from engine.service.core.directory import register_player
 from engine.service.daily.rounds import close_past_dailies, read_daily_results
 from engine.service.play.rounds import end_due_rounds
@@ -30,6 +33,27 @@ async def set_clock_back(services: Services, pass_time: PassTime, step_ms: int) 
     await age_jobs(services, "cm", step_ms // 1_000)
     await services.clock.sync()
     pass_time(-step_ms)
+
+
+@pytest.mark.parametrize("is_answer_late", [False, True], ids=["late question", "late answer"])
+async def test_slow_reading_of_the_queues_clock_moves_no_time(
+    services: Services, monkeypatch: pytest.MonkeyPatch, *, is_answer_late: bool
+) -> None:
+    inspector = services.guesses.queues[0].inspector
+    read_clock = inspector.now_us
+
+    async def read_slowly() -> int:
+        early_us = await read_clock()
+        await asyncio.sleep(1)  # a stalled server or network
+        return early_us if is_answer_late else await read_clock()
+
+    clock = QueueClock(services.guesses.queues[0])
+    await clock.sync()
+    before_ms = clock.now_ms() - time.monotonic() * 1_000
+    monkeypatch.setattr(inspector, "now_us", read_slowly)
+    await clock.sync()
+    earliest_ms = time.monotonic() * 1_000 + before_ms - 2  # for rounding
+    assert earliest_ms <= clock.now_ms() <= await read_clock() / 1_000 + 2
 
 
 async def test_round_keeps_its_time_and_shows_the_corrected_deadline(

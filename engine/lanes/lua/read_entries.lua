@@ -1,0 +1,15 @@
+#!lua flags=no-writes
+-- Reads a group's first entries from a sorted set that all groups share.
+--
+-- Arguments: the key without its prefix (active, schedule or dead), group, count
+-- Reply:     up to `count` entries, in the key's order
+-- Writes:    nothing
+local key = base .. ARGV[1]
+local group = ARGV[2]
+local count = tonumber(ARGV[3])
+local found = {}
+for _, entry in ipairs(call('ZRANGE', key, 0, -1)) do
+  if #found == count then break end
+  if group_of(entry) == group then found[#found + 1] = entry end
+end
+return found
