@@ -20,13 +20,13 @@ from bot.runtime.startup import open_services
 from bot.runtime.valkey import EmbeddedValkey
 from bot.settings import load_settings
 from bot.telegram.inbound.allow_list import reduce_update
-from engine.game.messages import DayResult, Digest, Message
+from engine.game.messages import DayResult, Digest
 from engine.service.core.context import Services
 from engine.service.core.directory import register_room
 from engine.service.core.work import unit_of_work
 from engine.store.tables import metadata
 from testbed.fake_telegram import AUTO_FORWARD, FakeTelegram
-from testbed.room import ANA, BEN, Room, score_all, unsent
+from testbed.room import ANA, BEN, Room, score_all
 from tests.bot.telegram.inbound import entry
 from tests.engine.service.daily.playing import play_from
 
@@ -34,7 +34,7 @@ SAMPLES: Final = Path(__file__).with_name("samples.json")
 PAUSED_CHAT: Final = -1001
 
 
-async def _leave_messages_and_a_paused_guess(services: Services) -> None:
+async def leave_messages_and_a_paused_guess(services: Services) -> None:
     room = Room(services, PAUSED_CHAT)
     await room.post("/newgame")
     await room.post(await room.wrong(), BEN)
@@ -50,8 +50,6 @@ async def _leave_messages_and_a_paused_guess(services: Services) -> None:
     await room.post("/newgame")
     await room.post(await room.wrong())
     await room.post("/pause")
-    kinds = {message.content.kind for message in await unsent(services)}
-    assert kinds == set(Message.classes_by_kind), "send each new kind of message here"
 
 
 async def _leave_updates_and_a_draft(services: Services) -> dict[str, int]:
@@ -92,7 +90,7 @@ def _dump_redis(redis_url: str) -> list[list[object]]:
 async def _record(redis_url: str, database_url: str) -> dict[str, Any]:
     settings = load_settings()
     async with open_services(settings, redis_url, database_url, is_migrating=True) as services:
-        await _leave_messages_and_a_paused_guess(services)
+        await leave_messages_and_a_paused_guess(services)
         comments = await _leave_updates_and_a_draft(services)
         sql = await _dump_sql(services)
     commands = _dump_redis(redis_url)

@@ -10,7 +10,7 @@ from alembic import command
 
 from bot.runtime.startup import open_services
 from bot.settings import load_settings
-from engine.game.messages import Leaderboard, Profile, RoundOver, Winner
+from engine.game.messages import Leaderboard, Message, Profile, RoundOver, Winner
 from engine.service.core.context import Services
 from engine.store.database import Database
 from engine.store.tables import outbox
@@ -18,7 +18,7 @@ from migrations.run import _config, open_transaction
 from testbed.fake_telegram import FakeTelegram
 from testbed.room import Room, score_all, unsent
 from tests.bot.telegram.inbound.entry import handle_all, open_inbox
-from tests.system.upgrade.record import PAUSED_CHAT, SAMPLES
+from tests.system.upgrade.record import PAUSED_CHAT, SAMPLES, leave_messages_and_a_paused_guess
 
 _SAMPLES: Final = json.loads(SAMPLES.read_text())
 
@@ -75,3 +75,9 @@ async def test_updates_guesses_and_a_draft_finish_a_round_and_a_pause_still_hold
     await paused.post("/resume", message_id=1_000)
     await score_all(upgraded)
     assert (await paused.round()).guess_count == 1
+
+
+async def test_next_samples_will_have_each_kind_of_message(services: Services) -> None:
+    await leave_messages_and_a_paused_guess(services)
+    kinds = {message.content.kind for message in await unsent(services)}
+    assert kinds == set(Message.classes_by_kind), "send each new kind of message in record.py"

@@ -17,6 +17,7 @@ from telegram import Bot
 from bot.cli.process import serve_telegram
 from bot.errors import ProgramError
 from bot.telegram.inbound import polling
+from bot.telegram.inbound.route import Route, WebhookUrls
 from bot.telegram.inbound.webhook import Webhook
 from engine.service.core.context import Services
 from testbed.fake_telegram import Chat, FakeTelegram
@@ -231,3 +232,17 @@ async def test_second_bot_does_not_interrupt_a_healthy_webhook(
         async with run_bot(public_url=settings["public_url"]):
             await wait_until(lambda: telegram.calls["setWebhook", 200] == 2, "both run")
     assert telegram.updates.webhook is webhook
+
+
+async def test_old_changes_of_the_route_are_forgotten(
+    telegram: FakeTelegram, other_program: Bot, redis: Redis, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    settings = make_settings(telegram, **choose_public_address())
+    route = Route(WebhookUrls(settings, "installation"), other_program, redis)
+    route.is_starting = False
+    route.record_change()
+    route.record_change()
+    with pytest.raises(ProgramError, match="keeps changing the webhook"):
+        await route.needs_change("")
+    monkeypatch.setattr("bot.telegram.inbound.route._CHANGE_WINDOW_S", 0)
+    assert await route.needs_change("")
