@@ -66,8 +66,8 @@ def get_locale(language: str) -> Locale:
 def find_plural(language: str, key: str, count: int) -> str:
     """Return the sentence of a key in the plural form for ``count``.
 
-    English sentences, which stand for missing translations, have no other form than ``other``. Some
-    sentences are the same for all counts, and have no forms. The rules are the CLDR's:
+    If the language lacks that form, as in an untranslated sentence, return the form ``other``. If
+    the sentence is the same for all counts, return the key's only text. The rules are the CLDR's:
     https://cldr.unicode.org/index/cldr-spec/plural-rules
     """
     form = get_locale(language).plural_form(count)

@@ -102,10 +102,10 @@ def build_keyboard(
 ) -> InlineKeyboardMarkup | None:
     """Build the buttons of merged messages. Each keeps its own, and no button appears twice."""
     lines = [text for text in texts if Handling.LINE in text.handling]
-    pages = [text for text in texts if Handling.LINE not in text.handling]
+    blocks = [text for text in texts if Handling.LINE not in text.handling]
     shown_texts = list(dict.fromkeys(lines))
-    if pages:  # only the newest page is shown
-        shown_texts.insert(0, pages[-1])
+    if blocks:  # only the newest block is shown
+        shown_texts.insert(0, blocks[-1])
     rows: list[list[InlineKeyboardButton]] = []
     for message in shown_texts:
         for row in _list_rows(renderer, room, message, bot_link):
