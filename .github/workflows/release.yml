@@ -7,33 +7,57 @@ on:
 permissions: {}
 
 jobs:
+  check:
+    uses: ./.github/workflows/ci.yml
+    permissions:
+      contents: read
+
   image:
+    needs: check
     runs-on: ubuntu-latest
-    timeout-minutes: 20
+    timeout-minutes: 40
     permissions:
       contents: read
       packages: write
+    env:
+      ARCHITECTURES: amd64 arm64
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - name: Build the image
+      - uses: docker/setup-qemu-action@v3
+        with:
+          platforms: arm64
+      - name: Build the images
         run: |
-          docker build --file deploy/Dockerfile --tag codemojex \
-            --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
-      - name: Check that the image runs, and has the version of the tag
+          for architecture in $ARCHITECTURES; do
+            docker build --file deploy/Dockerfile --platform "linux/$architecture" \
+              --tag "codemojex:$architecture" \
+              --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
+          done
+      - name: Check that each image runs, and has the version of the tag
         run: |
-          found=$(docker run --rm codemojex --version)
-          if [ "$found" != "codemojex ${GITHUB_REF_NAME#v}" ]; then
-            echo "::error::The tag is $GITHUB_REF_NAME, but pyproject.toml builds $found."
-            exit 1
-          fi
-      - name: Push the image
+          for architecture in $ARCHITECTURES; do
+            run=(docker run --rm --platform "linux/$architecture")
+            found=$("${run[@]}" "codemojex:$architecture" --version)
+            if [ "$found" != "codemojex ${GITHUB_REF_NAME#v}" ]; then
+              echo "::error::The tag is $GITHUB_REF_NAME, but pyproject.toml builds $found."
+              exit 1
+            fi
+            # This loads the compiled packages, and runs SQL with them.
+            "${run[@]}" --env DATABASE_URL=sqlite:////tmp/check.sqlite "codemojex:$architecture" migrate
+          done
+      - name: Push the images under one name
         env:
           TOKEN: ${{ github.token }}
         run: |
           # Image names must be in lower case.
           image="ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}"
           echo "$TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
-          docker tag codemojex "$image"
-          docker push "$image"
+          parts=()
+          for architecture in $ARCHITECTURES; do
+            docker tag "codemojex:$architecture" "$image-$architecture"
+            docker push "$image-$architecture"
+            parts+=("$image-$architecture")
+          done
+          docker buildx imagetools create --tag "$image" "${parts[@]}"
