@@ -14,7 +14,7 @@ Codes = tuple[str, ...]
 
 @dataclass(frozen=True, slots=True)
 class Clues:
-    """The public state of a round, in emoji codes. Dailies have none.
+    """The public state of a round, in IDs of emoji. Dailies have none.
 
     ``best`` is the first guess that reached the highest score, and is empty before the first guess.
     ``misses`` counts the guesses that failed to beat it. ``marked`` has the oldest guess first.

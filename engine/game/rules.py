@@ -112,7 +112,7 @@ def is_probe(guess: Sequence[str]) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Draw:
-    """A round's random values: emoji codes, and a nonce of 32 hex digits."""
+    """A round's random values: IDs of emoji, and a nonce of 32 hex digits."""
 
     theme: Theme
     keyboard: tuple[str, ...]
@@ -131,5 +131,5 @@ def draw(theme: Theme, size: Size, rng: random.Random) -> Draw:
 
 
 def compute_commitment(secret: Sequence[str], nonce: str) -> str:
-    """Seal a secret: lower-case hex SHA-256 of its codes and the nonce, joined by 0x1E."""
+    """Seal a secret: lower-case hex SHA-256 of its emoji's IDs and the nonce, joined by 0x1E."""
     return hashlib.sha256("\x1e".join((*secret, nonce)).encode()).hexdigest()
