@@ -1,4 +1,4 @@
-// Shows the state. Buttons are built here, and page.js listens to them.
+// Shows the state. Buttons are built here, and actions.js listens to them.
 
 import { bestMarks, isProbe, listed, markPlaces, oldestFirst, shareOf } from "./codes.js";
 import { dailyHeading, drawDailyEnding } from "./daily.js";

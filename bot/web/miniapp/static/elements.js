@@ -9,7 +9,7 @@ export function create(tag, className, ...children) {
   return element;
 }
 
-/** Change an element's text. A new text node would cost new styles and a new layout of the whole page. */
+/** Change an element's text. A new text node would cost new styles and a new layout of the whole Mini App. */
 export function changeText(element, text) {
   const node = element.firstChild;
   if (!node || !text) element.textContent = text;

@@ -2,8 +2,8 @@
 
 import { follow } from "./room.js";
 
-const page = import("./page.js");
+const actions = import("./actions.js");
 follow(
-  async news => (await page).receive(news),
-  async problem => (await page).showProblem(problem),
+  async news => (await actions).receive(news),
+  async problem => (await actions).showProblem(problem),
 );

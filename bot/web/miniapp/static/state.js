@@ -1,4 +1,4 @@
-// Client state: page.js changes it, and drawing.js renders it.
+// Client state: actions.js changes it, and drawing.js renders it.
 
 import { loadDraft, storeDraft } from "./drafts.js";
 

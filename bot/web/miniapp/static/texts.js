@@ -5,7 +5,7 @@ const data = JSON.parse(document.getElementById("data").textContent);
 /** By the name of a size: how many places and how many emoji it has. */
 export const sizes = data.sizes;
 
-/** The language of this page. */
+/** The language of the Mini App. */
 export const language = document.documentElement.lang;
 
 /** Reload if the player's language differs from the document's. */
