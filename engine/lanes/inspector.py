@@ -122,7 +122,6 @@ class Inspector:
         Raises:
             BadId: waiting jobs were requested without a ``group``.
         """
-        check_range("count", count, 0, sys.maxsize)
         entries = await self.read_entries(state, group, count)
         if not entries:
             return []
@@ -194,6 +193,7 @@ class Inspector:
         self, state: State, group: str | None = None, count: int = sys.maxsize
     ) -> list[bytes]:
         """Read a state's first entries, of a group or the whole queue, as in ``functions.lua``."""
+        check_range("count", count, 0, sys.maxsize)
         if group is not None:
             ids.check(group, argument="group")
         if group is not None and state is not State.WAITING:

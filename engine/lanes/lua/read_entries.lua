@@ -7,9 +7,13 @@
 local key = base .. ARGV[1]
 local group = ARGV[2]
 local count = tonumber(ARGV[3])
+
+local PAGE_SIZE = 100
 local found = {}
-for _, entry in ipairs(call('ZRANGE', key, 0, -1)) do
-  if #found == count then break end
-  if group_of(entry) == group then found[#found + 1] = entry end
+for first = 0, call('ZCARD', key) - 1, PAGE_SIZE do
+  for _, entry in ipairs(call('ZRANGE', key, first, first + PAGE_SIZE - 1)) do
+    if #found == count then return found end
+    if group_of(entry) == group then found[#found + 1] = entry end
+  end
 end
 return found

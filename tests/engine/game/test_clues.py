@@ -1,4 +1,4 @@
-"""Marks and ruled-out emoji in a round. Letters stand for emoji codes."""
+"""Marks and ruled-out emoji in a round. Letters stand for IDs of emoji."""
 
 import random
 from collections.abc import Iterator

@@ -259,6 +259,7 @@ async def test_browse_downloads_about_as_much_as_it_returns(
     assert [it.id for it in await lanes.inspector.browse(state, room(1), count=1)] == [job(1)]
     stats = await redis.info("stats")
     assert stats["total_net_output_bytes"] < 10_000
+    assert len(await lanes.inspector.browse(state, room(1), count=5_000)) == 2_000
 
 
 async def test_rewrite_reaches_every_page_of_a_long_queue(lanes: Lanes) -> None:

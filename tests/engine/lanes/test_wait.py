@@ -1,7 +1,6 @@
 """Blocking waits: wake-ups, broken connections and cancellation."""
 
 import asyncio
-import sys
 import time
 
 import pytest
@@ -74,7 +73,7 @@ async def test_endless_hold_does_not_cause_busy_polling(
     lanes: Lanes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("engine.lanes.lanes._MAX_WAIT_MS", 50)
-    await lanes.hold(room(1), sys.maxsize)
+    await lanes.hold(room(1), 10**12)
     assert await lanes.claim(1, 60_000) == []
     began_s = time.monotonic()
     await lanes.claim(1, 60_000, block=True)

@@ -56,6 +56,18 @@ async def test_slow_reading_of_the_queues_clock_moves_no_time(
     assert earliest_ms <= clock.now_ms() <= await read_clock() / 1_000 + 2
 
 
+@pytest.mark.parametrize(("lost_s", "waits"), [(20, True), (3_600, False)])
+async def test_clock_waits_for_a_queue_that_has_lost_seconds_but_not_an_hour(
+    services: Services, lost_s: int, *, waits: bool
+) -> None:
+    await age_jobs(services, "cm", lost_s)
+    await services.clock.sync()
+    before_ms = services.clock.now_ms()
+    await services.redis.delete("emq:{cm}:state")
+    await services.clock.sync()
+    assert (services.clock.now_ms() >= before_ms) == waits
+
+
 async def test_round_keeps_its_time_and_shows_the_corrected_deadline(
     services: Services, room: Room, pass_time: PassTime
 ) -> None:

@@ -55,6 +55,7 @@ def test_commands_keep_only_their_options(text: str, kept: str) -> None:
         ("/newgame @wordle_bot @our_bot 5", "/newgame@our_bot 5"),
         ("/newgame@our_bot 5 @wordle_bot", "/newgame@our_bot 5"),
         ("/ignore @talbot", "/ignore _"),
+        ("/ignore @our_bot @talbot", "/ignore@our_bot _"),
         ("/newgame @ben", "/newgame _"),
         ("/newgame ben@talbot", "/newgame _"),
     ],
