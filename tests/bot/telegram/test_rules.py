@@ -265,7 +265,10 @@ async def scene(
 
 @pytest.mark.parametrize("rule", list_cases())
 @pytest.mark.usefixtures("no_chat_limits")
-async def test_rule_holds_on_every_path(scene: Scene, rule: Rule) -> None:
+async def test_rule_holds_on_every_path(
+    scene: Scene, rule: Rule, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("bot.telegram.client.members._TIMEOUT_S", 600)  # or a mute goes unnoticed
     if rule.was_admin:
         scene.chat.members[scene.player.id] = Member(scene.player, "administrator")
     await scene.command("/newgame")
