@@ -55,8 +55,9 @@ async def test_round_opens_in_the_comments_after_a_reply_to_a_comment(
 
 @pytest.mark.usefixtures("bot")
 async def test_game_does_not_stay_in_an_ordinary_chain_of_replies(
-    group: Chat, ana: User, ben: User
+    group: Chat, ana: User, ben: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("bot.telegram.outbound.plan._MOVE_MS", 600_000)  # the board stays
     question = await group.send(ana, "Shall we play?")
     answer = await group.send(ben, "Yes", reply_to=question)
     await group.send(ana, "/newgame", reply_to=answer)

@@ -1,7 +1,6 @@
 """Rate limits and priorities of Bot API calls."""
 
 import asyncio
-import time
 from collections.abc import AsyncIterator
 from itertools import pairwise
 
@@ -147,24 +146,27 @@ async def test_there_is_no_global_limit_by_default(limiter: RateLimiter) -> None
     ("bound", "priority", "rate"), [(10, Priority.HIGHEST, 10), (None, Priority.DIGEST, 20)]
 )
 async def test_processes_share_the_operators_bound_and_the_bulk_limit_despite_varying_latency(
-    redis: Redis, bound: int | None, priority: Priority, rate: int
+    redis: Redis,
+    stopped_clock: None,  # noqa: ARG001 - must come first
+    bound: int | None,
+    priority: Priority,
+    rate: int,
 ) -> None:
+    """Telegram may receive a slow call just before its response, and the next call at once."""
     processes = [RateLimiter(redis, bound), RateLimiter(redis, bound)]
-    received_ms = []
 
-    async def call(number: int) -> None:
-        limiter = processes[number % 2]
+    async def count_reserved(numbers: range) -> int:
+        waits = [await processes[it % 2]._try_call(group(it), priority) for it in numbers]
+        return waits.count(None)
 
-        async def reserve() -> bool:
-            return await limiter.reserve_call(group(number), priority) is None
-
-        await wait_until(reserve, "the call is reserved", poll_ms=100)
-        await asyncio.sleep(0.3 if number < rate else 0)  # the network gets faster
-        received_ms.append(time.time_ns() // 1_000_000)
-        await limiter.end_call(group(number), priority)
-
-    await asyncio.gather(*map(call, range(2 * rate)))
-    assert find_shortest_span_ms(received_ms, rate + 1) >= 1_000
+    assert await count_reserved(range(2 * rate)) == rate
+    await redis.incrby("now_ms", 300)
+    for number in range(rate):
+        await processes[number % 2].end_call(group(number), priority)
+    await redis.incrby("now_ms", 999)
+    assert await count_reserved(range(rate, 3 * rate)) == 0
+    await redis.incrby("now_ms", 100)
+    assert await count_reserved(range(rate, 3 * rate)) == rate
 
 
 async def test_digest_beyond_the_bulk_limit_gets_a_wait_and_delays_no_answer(
@@ -242,6 +244,7 @@ async def test_slow_mode_in_199_groups_at_once_causes_no_slowdown_however_often(
 async def test_excess_of_200_refusals_slows_all_processes_down_to_what_telegram_accepts(
     limiter: RateLimiter, redis: Redis, accepted: int, rate: int
 ) -> None:
+    await redis.set(redis_keys.RECENT_SLOWDOWN, "")  # a first slowdown would last only 5 s
     await end_calls(limiter, range(accepted))
     await end_calls(limiter, range(100, 300), retry_after_ms=1_000)
     assert await read_slowdown(redis) == rate
