@@ -10,6 +10,8 @@ from telegram.error import BadRequest, ChatMigrated, Forbidden, NetworkError, Re
 
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, GlobalLimit, User
 from testbed.fake_telegram.errors import ApiError
+from testbed.http_client import open_http
+from testbed.waiting import wait_until
 from tests.testbed.fake_telegram.client import connect
 
 
@@ -273,18 +275,33 @@ async def test_injected_faults_fail_calls(telegram: FakeTelegram, bot: Bot, room
         (Fault(status=400, description="Bad Request: CHAT_RESTRICTED"), BadRequest, 0),
         (Fault(body=b"null"), Exception, 1),
         (Fault(drops=True), NetworkError, 1),
-        (Fault(delay_ms=3_600_000), TimedOut, 1),
-        (Fault(drip_ms=50), TimeoutError, 1),
     ]
     for fault, error, stored in faults:
         room.sent.clear()
         telegram.faults.append(fault)
         with pytest.raises(error):
-            async with asyncio.timeout(0.3):
-                await bot.send_message(room.id, "x", read_timeout=0.1)
+            await bot.send_message(room.id, "x")
         assert len(room.sent) == stored
         await bot.send_message(room.id, "it is over")
-    telegram.faults.append(Fault(retry_after_s=1))
+    telegram.faults.append(Fault(retry_after_s=600))
     for _ in range(2):
         with pytest.raises(RetryAfter):  # the first 429 also blocks the second call
             await bot.send_message(room.id, "x")
+
+
+async def test_call_with_a_delayed_response_takes_effect(
+    telegram: FakeTelegram, bot: Bot, room: Chat
+) -> None:
+    telegram.faults.append(Fault(delay_ms=3_600_000))
+    with pytest.raises(TimedOut):
+        await bot.send_message(room.id, "x", read_timeout=0.1)
+    await wait_until(lambda: room.sent, "the chat shows the message")
+    await bot.send_message(room.id, "it is over")
+
+
+async def test_dripping_response_arrives_in_pieces(telegram: FakeTelegram) -> None:
+    telegram.faults.append(Fault(drip_ms=1))
+    url = f"{telegram.url}/bot{telegram.token}/getMe"
+    async with open_http() as http, http.stream("POST", url) as response:
+        pieces = [piece async for piece in response.aiter_raw()]
+    assert len(pieces) > 1
