@@ -5,6 +5,7 @@ from loadtest.observer import open_observer
 from loadtest.options import parse_options
 from loadtest.simulator import Simulator
 from testbed.fake_telegram import FakeTelegram, Fault
+from testbed.waiting import TIMEOUT_S
 from tests.bot.running import RunBot
 
 
@@ -30,7 +31,7 @@ async def test_round_opens_even_if_the_simulator_stalls(
 ) -> None:
     telegram.faults.append(Fault("getChatAdministrators", delay_ms=1_200))
     room = Room(telegram, "Quiet")
-    async with run_bot(), asyncio.timeout(30):
+    async with run_bot(), asyncio.timeout(TIMEOUT_S):
         await room.open_round()
         assert await room.guess()
 
