@@ -5,6 +5,7 @@ from typing import Any, ClassVar, Final
 from unittest.mock import patch
 
 from bot.cli.main import main
+from bot.runtime.logs import show_bugs
 from bot.runtime.queues import GUESS_QUEUE
 from engine.lanes import Job
 from engine.service.core import heartbeat
@@ -69,6 +70,7 @@ class GuessQueue(FifoLanes):
 
 
 if __name__ == "__main__":
+    show_bugs()
     with (
         replace_queues({GUESS_QUEUE: GuessQueue}),
         patch.object(heartbeat, "TimeWindow", _FloodWindow),
