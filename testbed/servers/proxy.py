@@ -51,7 +51,7 @@ class Proxy:
     def cut(self) -> None:
         """Reset all open connections."""
         for link in self._links.values():
-            with contextlib.suppress(OSError):  # already closed
+            with contextlib.suppress(OSError, ValueError):  # already closed
                 link.client.get_extra_info("socket").setsockopt(
                     socket.SOL_SOCKET, socket.SO_LINGER, _RESET
                 )
