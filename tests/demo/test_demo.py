@@ -3,6 +3,7 @@
 import asyncio
 import re
 import sqlite3
+import sys
 from asyncio.subprocess import PIPE
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing
@@ -12,12 +13,15 @@ from typing import Final
 import pytest
 from playwright.async_api import Page, Route, expect
 
+from bot.runtime.queues import GUESS_QUEUE
 from bot.web.logo import LOGO_FILE, LOGO_URL
 from engine.game.rules import DAILY
 from engine.game.themes import THEMES
+from engine.lanes import Lanes, connect, from_name
 from testbed.browser import open_browser
 from testbed.fake_telegram import FakeTelegram
 from testbed.http_client import open_http
+from testbed.waiting import wait_until
 from tests.bot.web.miniapp.axe import check_with_axe
 from tests.demo.running import LAPTOP, PHONE, guess_in_miniapp, press, run_demo, send, start_demo
 
@@ -57,6 +61,13 @@ def read_secret(home: Path, size: str) -> tuple[str, ...]:
         rounds = database.execute("SELECT theme, secret FROM rounds WHERE size = ?", [size])
         theme, codes = rounds.fetchone()
     return THEMES[theme].emoji_of(codes.split())
+
+
+def read_errors(capfd: pytest.CaptureFixture[str]) -> str:
+    """Return the standard error so far, and leave it for `tests.support.bugs`."""
+    errors = capfd.readouterr().err
+    sys.stderr.write(errors)
+    return errors
 
 
 async def check_first_screen_explains_the_game_and_the_queues(page: Page) -> None:
@@ -171,22 +182,42 @@ async def check_other_sites_are_shut_out(url: str, telegram_url: str) -> None:
             assert policy.endswith("; frame-ancestors 'self'")
 
 
-async def test_visitor_plays_other_sites_are_shut_out_and_a_dead_bot_ends_the_demo(
+async def test_demo_starts_shuts_other_sites_out_and_ends_when_its_bot_dies(
     tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
     """These checks share one demo, because its start takes seconds."""
     async with start_demo(tmp_path) as demo:
         url = await demo.read_url()
-        async with open_page(url) as page:
-            await check_first_screen_explains_the_game_and_the_queues(page)
-            await check_logo_is_the_icon_and_the_bots_picture(page)
-            await play_in_the_chat_and_the_mini_app(page, tmp_path)
-        await check_printed_command_finds_the_room(demo.operator_command, tmp_path)
         bot = await demo.wait_for_bot()
         await check_other_sites_are_shut_out(url, bot.environ()["CODEMOJEX_TELEGRAM_API"])
         bot.kill()
         assert await demo.process.wait() == 1
-    assert "demo: the bot has stopped" in capfd.readouterr().err
+    assert "demo: the bot has stopped" in read_errors(capfd)
+
+
+@pytest.mark.slow
+async def test_visitor_plays_and_the_printed_command_finds_the_room(tmp_path: Path) -> None:
+    async with start_demo(tmp_path) as demo:
+        async with open_page(await demo.read_url()) as page:
+            await check_first_screen_explains_the_game_and_the_queues(page)
+            await check_logo_is_the_icon_and_the_bots_picture(page)
+            await play_in_the_chat_and_the_mini_app(page, tmp_path)
+        await check_printed_command_finds_the_room(demo.operator_command, tmp_path)
+
+
+@pytest.mark.provokes_bug
+@pytest.mark.slow
+async def test_bug_in_the_demos_bot_is_shown_with_its_message(
+    tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    async with start_demo(tmp_path) as demo:
+        await demo.read_url()
+        bot = await demo.wait_for_bot()
+        async with connect(bot.environ()["REDIS_URL"]) as redis:
+            guesses = Lanes(redis, GUESS_QUEUE, job_kind="JOB")
+            await guesses.enqueue(from_name("ROM", "room"), from_name("JOB", "job"), b"{}")
+        message = "UnreadableGuessError: another version wrote this guess"
+        await wait_until(lambda: message in read_errors(capfd), "the message is shown")
 
 
 async def does_your_guess_overtake(page: Page, queue: str) -> bool:
@@ -210,6 +241,7 @@ async def check_results_replace_illustrations(page: Page, remaining: list[str]) 
     assert await page.evaluate(_READ_OVERFLOW) == [0, 0]
 
 
+@pytest.mark.slow
 async def test_your_guess_waits_behind_the_flood_with_fifo_and_overtakes_it_with_the_lanes(
     page: Page,
 ) -> None:
@@ -239,10 +271,11 @@ async def test_your_guess_waits_behind_the_flood_with_fifo_and_overtakes_it_with
     assert len(str(points).split()) > 4  # sampled before the page was open
 
 
+@pytest.mark.slow
 async def test_ctrl_c_cleans_up_while_the_bot_is_starting(
     tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
     async with start_demo(tmp_path) as demo:
         await demo.wait_for_bot()
     assert demo.process.returncode == 0
-    assert "Traceback" not in capfd.readouterr().err
+    assert "Traceback" not in read_errors(capfd)

@@ -4,10 +4,10 @@ import asyncio
 import uuid
 
 import pytest
-from structlog.testing import capture_logs
 
 from engine.retries import retry_forever
 from engine.service.core.tasks import repeat
+from tests.support.bugs import capture_logs
 
 
 async def test_backoff_does_not_overflow_and_other_errors_are_not_retried() -> None:

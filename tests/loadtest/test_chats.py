@@ -1,5 +1,7 @@
 import asyncio
 
+import pytest
+
 from loadtest.chats import Deliveries, Room
 from loadtest.observer import open_observer
 from loadtest.options import parse_options
@@ -26,6 +28,7 @@ async def test_update_is_delivered_by_the_first_poll_that_returns_it() -> None:
     assert delivery.result() == delivered_s
 
 
+@pytest.mark.slow
 async def test_round_opens_even_if_the_simulator_stalls(
     telegram: FakeTelegram, run_bot: RunBot
 ) -> None:

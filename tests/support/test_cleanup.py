@@ -5,8 +5,13 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from testbed.waiting import wait_until
 from tests.support.cleanup import is_running
+
+pytestmark = pytest.mark.slow
+
 
 FAILING_TEST = """
 import asyncio, contextlib, pathlib, subprocess, time, pytest

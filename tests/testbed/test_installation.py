@@ -3,8 +3,13 @@ import os
 import sys
 from pathlib import Path
 
+import pytest
+
 from testbed.waiting import wait_until
 from tests.support.cleanup import is_running
+
+pytestmark = pytest.mark.slow
+
 
 OWNER = """
 import asyncio, pathlib

@@ -7,7 +7,12 @@ import sys
 from pathlib import Path
 from typing import Final
 
+import pytest
+
 from testbed.fake_telegram import FakeTelegram
+
+pytestmark = pytest.mark.slow
+
 
 ROOT: Final = Path(__file__).parents[3]
 STUBS: Final = r"""
@@ -61,7 +66,6 @@ async def test_guide_works_from_installation_to_rollback(tmp_path: Path) -> None
             cwd=tmp_path,
             env=environment,
             stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.STDOUT,
         )
         output, _ = await shell.communicate()
     assert shell.returncode == 0, output.decode()

@@ -187,6 +187,7 @@ async def test_game_goes_on_after_the_move_with_every_row_guess_update_and_messa
 
 
 @pytest.mark.usefixtures("backup")
+@pytest.mark.slow
 async def test_backup_of_a_running_bot_moves_into_a_cluster_with_new_boards(
     codemojex: Run, tmp_path: Path, database_url: str
 ) -> None:
@@ -233,6 +234,7 @@ async def test_bad_file_or_setting_is_refused_before_anything_is_written(
     assert not list(backup.parent.glob("*.restoring"))
 
 
+@pytest.mark.slow
 async def test_only_an_unfinished_restore_is_overwritten(
     codemojex: Run, backup: Path, redis: Redis, postgres: PostgresServer
 ) -> None:
@@ -256,6 +258,7 @@ async def test_only_an_unfinished_restore_is_overwritten(
     assert not await redis.exists(redis_keys.RESTORE)
 
 
+@pytest.mark.slow
 async def test_no_bot_starts_after_a_killed_restore_and_the_same_command_finishes_it(
     codemojex: Run, backup: Path, redis: Redis, redis_url: str, database_url: str
 ) -> None:
@@ -281,6 +284,7 @@ async def test_no_bot_starts_after_a_killed_restore_and_the_same_command_finishe
 
 @pytest.mark.parametrize("lost_key", [redis_keys.RESTORE, "emq:{cm}:jobs"])
 @pytest.mark.usefixtures("backup")
+@pytest.mark.slow
 async def test_restore_commits_nothing_if_redis_loses_keys_meanwhile(
     codemojex: Run, redis: Redis, database_url: str, lost_key: str
 ) -> None:

@@ -29,6 +29,17 @@ async def test_short_help_works_and_shows_flags_without_a_value(
     assert "bool" not in done.out
 
 
+@pytest.mark.slow
+def test_help_is_the_same_without_importing_the_commands() -> None:
+    def print_help(program: str) -> str:
+        return check_output([sys.executable, "-c", program, "--help"], text=True)
+
+    with_commands = "from bot.cli import main; main.add_commands(''); main.app()"
+    without_engine = "import sys; sys.modules['engine'] = None; import bot.__main__"
+    assert print_help(without_engine) == print_help(with_commands)
+
+
+@pytest.mark.slow
 def test_package_runs_as_a_module(tmp_path: Path) -> None:
     output = check_output([sys.executable, "-m", "bot", "--version"], cwd=tmp_path, text=True)
     assert output.startswith("codemojex ")

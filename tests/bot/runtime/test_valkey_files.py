@@ -10,11 +10,11 @@ from typing import Final, cast
 
 import pytest
 from redis import Redis
-from structlog.testing import capture_logs
 
 from bot.errors import ProgramError
 from bot.runtime.valkey import EmbeddedValkey, provide_server
 from bot.runtime.valkey_files import COPY, FOLDER
+from tests.support.bugs import capture_logs
 
 Damage = Callable[[bytes], bytes] | None
 """Changes the content of a file. None deletes the file."""
@@ -94,6 +94,7 @@ def test_repair_keeps_every_write_and_a_copy(data_dir: Path, name: str, damage: 
         (MANIFEST, lambda content: content + b"garbage\n", set()),
     ],
 )
+@pytest.mark.slow
 def test_advice_for_other_damage_works_and_says_what_is_lost(
     data_dir: Path, name: str, damage: Damage, kept: set[bytes]
 ) -> None:

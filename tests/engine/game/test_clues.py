@@ -91,6 +91,7 @@ def guess_casually(drawn: Draw, rng: random.Random) -> Iterator[Codes]:
 
 
 @each_size
+@pytest.mark.slow
 def test_players_who_do_no_arithmetic_finish_a_round_soon(size: Size) -> None:
     rng = random.Random(39)
     rounds = [draw(THEMES["fruits"], size, rng) for _ in range(500)]

@@ -12,6 +12,7 @@ import secrets
 import sys
 import tempfile
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import uvloop
@@ -19,6 +20,7 @@ import uvloop
 from bot.runtime.logs import configure_logs
 from testbed.fake_telegram import FakeTelegram
 from testbed.installation import Installation
+from tests.support.bugs import find_bugs, read_logs
 from tests.system.chaos.playing import Chaos, Outcome
 
 
@@ -38,6 +40,8 @@ async def run(troubles: Sequence[str], seed: str, *, is_polling: bool) -> list[O
                     outcome = await chaos.pause_and_resume()
                 else:
                     outcome = await chaos.play(trouble)
+                bugs = find_bugs(read_logs(installation.home))
+                outcome = replace(outcome, breaches=[*outcome.breaches, *bugs])
                 outcomes.append(outcome)
                 _report(outcome)
                 if outcome.breaches:

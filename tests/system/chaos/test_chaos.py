@@ -1,4 +1,8 @@
+import pytest
+
 from tests.system.chaos.__main__ import run
+
+pytestmark = pytest.mark.slow
 
 
 async def test_nothing_is_lost_or_counted_twice_when_a_process_or_a_server_is_killed() -> None:

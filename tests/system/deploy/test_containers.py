@@ -7,11 +7,15 @@ import sys
 from pathlib import Path
 from typing import Any, Final
 
+import pytest
 import yaml
 from dotenv import dotenv_values
 
 from bot.runtime.valkey import VALKEY, EmbeddedValkey
 from bot.settings import PREFIX, Settings
+
+pytestmark = pytest.mark.slow
+
 
 ROOT: Final = Path(__file__).parents[3]
 SERVICES: Final[dict[str, dict[str, Any]]] = yaml.safe_load(

@@ -9,6 +9,9 @@ from typing import Final
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
+
 ROOT: Final = Path(__file__).parents[3]
 # Replaces Python, so that these tests download nothing.
 PYTHON: Final = f"""#!/bin/sh

@@ -11,6 +11,9 @@ import yaml
 from bot.monitoring.alerts import Alert
 from tests.system.deploy.monitoring import DASHBOARD, PROMETHEUS, promtool
 
+pytestmark = pytest.mark.slow
+
+
 ROOT: Final = Path(__file__).parents[3]
 RULES: Final = yaml.safe_load((PROMETHEUS / "alerts.yml").read_text())
 ALERTS: Final[dict[str, dict[str, Any]]] = {

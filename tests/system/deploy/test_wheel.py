@@ -7,7 +7,12 @@ import sysconfig
 from pathlib import Path
 from typing import Final
 
+import pytest
+
 from bot.runtime.valkey import provide_server
+
+pytestmark = pytest.mark.slow
+
 
 ROOT: Final = Path(__file__).parents[3]
 PACKAGES: Final = ("bot", "engine", "migrations")

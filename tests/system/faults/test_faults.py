@@ -10,6 +10,9 @@ from tests.system.faults.actions import ACTIONS
 from tests.system.faults.calls import Fault
 from tests.system.faults.matrix import open_matrix
 
+pytestmark = pytest.mark.slow
+
+
 _FAULTS: Final = 15
 
 

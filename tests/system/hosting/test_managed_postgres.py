@@ -7,7 +7,6 @@ from urllib.parse import quote
 import pytest
 from pydantic import SecretStr
 from sqlalchemy import make_url, text
-from structlog.testing import capture_logs
 
 from bot.errors import ProgramError
 from bot.runtime.startup import open_database
@@ -19,7 +18,11 @@ from testbed.rounds import start_round
 from testbed.servers.hosting import Certificate, run_pgbouncer
 from testbed.servers.postgres import PostgresServer
 from tests.bot.running import RunBot
+from tests.support.bugs import capture_logs
 from tests.support.databases import on_postgres
+
+pytestmark = pytest.mark.slow
+
 
 on_empty_postgres = pytest.mark.parametrize("database_url", ["postgres"], indirect=True)
 SHOW_TIMEOUT = text("SHOW lock_timeout")

@@ -21,6 +21,9 @@ from testbed.rounds import start_round
 from testbed.servers.hosting import Certificate
 from tests.bot.running import RunBot
 
+pytestmark = pytest.mark.slow
+
+
 AddUser = Callable[[str], Awaitable[str]]
 RULES = "+@all -@dangerous +info ~* &*"
 

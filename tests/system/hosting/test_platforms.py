@@ -13,6 +13,8 @@ from testbed.ports import reserve_port
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot
 
+pytestmark = pytest.mark.slow
+
 
 def test_port_is_the_default_address(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PORT", "10000")

@@ -27,6 +27,9 @@ from testbed.waiting import wait_until
 from tests.bot.running import RunBot
 from tests.bot.telegram.links import launch_data, read_link
 
+pytestmark = pytest.mark.slow
+
+
 ROOT: Final = Path(__file__).parents[3]
 CREDENTIAL: Final = "hunter2"
 

@@ -2,10 +2,13 @@ import os
 import signal
 import subprocess
 
+import pytest
 from sqlalchemy import text
 
 from engine.store.database import Database
 from testbed.servers.postgres import PostgresServer
+
+pytestmark = pytest.mark.slow
 
 
 async def test_killed_server_restarts_despite_a_lingering_child_process() -> None:

@@ -27,6 +27,9 @@ from tests.bot.telegram.contract.scenarios import Case, Count, Shared
 from tests.bot.telegram.contract.sources import find_used_methods
 from tests.support.databases import on_postgres
 
+pytestmark = pytest.mark.slow
+
+
 _MAX_CASES: Final = 50
 """More cases at once would time out on a busy machine."""
 _EXPECTED_ERRORS: Final = re.compile("send_failed|updates_undelivered")
@@ -207,6 +210,7 @@ async def _run_rows(table: Table, shared: Shared, telegram: FakeTelegram) -> lis
 
 # SQLite syncs each commit, one at a time. On a busy disk the cases would time out.
 @on_postgres
+@pytest.mark.provokes_bug  # an unknown 400 counts as our fault
 @pytest.mark.usefixtures("no_chat_limits")
 async def test_bot_recovers_from_each_failure_of_each_method(
     table: Table,

@@ -4,7 +4,7 @@ import asyncio
 import json
 import sys
 from collections.abc import AsyncIterator
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from itertools import chain
 from typing import Any, Final
 
@@ -30,6 +30,9 @@ from tests.bot.telegram.contract.sources import find_used_methods
 from tests.bot.telegram.guessing import choose, open_menu
 from tests.bot.telegram.links import launch_data, open_from
 from tests.support.databases import on_postgres
+
+pytestmark = pytest.mark.slow
+
 
 _BUTTON: Final = {"text": "a", "callback_data": "a", "colour": "red"}
 _WRONG_CALLS: Final = {
@@ -171,7 +174,8 @@ async def test_calls_results_and_updates_match_aiograms_models(
 
     def record_call(call: Call) -> None:
         methods.add(call.method)
-        records.append(json.dumps({"call": asdict(call)}))
+        without_fault = replace(call, fault=None)  # its chat can't be copied
+        records.append(json.dumps({"call": asdict(without_fault)}))
 
     def record_update(update: Json) -> None:
         update_kinds.update(update)

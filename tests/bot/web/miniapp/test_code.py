@@ -11,6 +11,9 @@ from testbed.room import ANA, BEN, Room
 from tests.bot.web.miniapp.playing import earn_marks, post_buttons, secret_buttons, secret_emoji
 from tests.support.browser import HALF_OPEN, SMALL_PHONE
 
+pytestmark = pytest.mark.slow
+
+
 _LIST_ANIMATIONS: Final = """code => code
     .getAnimations({ subtree: true })
     .map(animation => animation.animationName)"""

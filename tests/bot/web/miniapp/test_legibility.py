@@ -4,10 +4,14 @@ from base64 import b64encode
 from itertools import chain
 from typing import Final
 
+import pytest
 from playwright.async_api import Browser
 
 from engine.game.themes import THEMES
 from testbed.browser import MiniAppPlayer
+
+pytestmark = pytest.mark.slow
+
 
 MIN_PIXELS: Final = 40
 """Of a tile of 40 px. An outline that stands out has more."""

@@ -1,0 +1,42 @@
+"""A pytest plugin: starts with the slow tests, or says how many of them a run has left out."""
+
+from collections.abc import Generator, Sequence
+from typing import Any, Final
+
+import pytest
+
+_LEFT_OUT: Final = pytest.StashKey[int]()
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Start with the slow tests, so that the run does not end by waiting for one."""
+    items.sort(key=_is_slow, reverse=True)
+
+
+def pytest_deselected(items: Sequence[pytest.Item]) -> None:
+    """Count the slow tests that are left out. xdist's workers pass it to the main process."""
+    for item in filter(_is_slow, items):
+        item.config.stash[_LEFT_OUT] = item.config.stash.get(_LEFT_OUT, 0) + 1
+        getattr(item.config, "workeroutput", {})["left_out"] = item.config.stash[_LEFT_OUT]
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_testnodedown(node: Any) -> None:
+    output = getattr(node, "workeroutput", {})  # a process that has crashed has none
+    if "left_out" in output:
+        node.config.stash[_LEFT_OUT] = output["left_out"]
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_sessionfinish(session: pytest.Session) -> Generator[None, None, None]:
+    """Print the count below pytest's own last line."""
+    yield
+    count = session.config.stash.get(_LEFT_OUT, 0)
+    if count:
+        line = f"This run left out {count} slow tests. `make test-all` runs them too."
+        session.config.get_terminal_writer().line(line)
+
+
+def _is_slow(item: pytest.Item) -> bool:
+    return item.get_closest_marker("slow") is not None
