@@ -15,7 +15,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def pytest_deselected(items: Sequence[pytest.Item]) -> None:
-    """Count the slow tests that are left out. xdist's workers pass it to the main process."""
+    """Count the slow tests that are left out. xdist's workers pass the count on."""
     for item in filter(_is_slow, items):
         item.config.stash[_LEFT_OUT] = item.config.stash.get(_LEFT_OUT, 0) + 1
         getattr(item.config, "workeroutput", {})["left_out"] = item.config.stash[_LEFT_OUT]
@@ -33,7 +33,7 @@ def pytest_sessionfinish(session: pytest.Session) -> Generator[None, None, None]
     """Print the count below pytest's own last line."""
     yield
     count = session.config.stash.get(_LEFT_OUT, 0)
-    if count:
+    if count and session.config.getoption("markexpr") == "not slow":
         line = f"This run left out {count} slow tests. `make test-all` runs them too."
         session.config.get_terminal_writer().line(line)
 

@@ -58,9 +58,10 @@ def test_output():
 def test_outage():
     log(ConnectionRefusedError())
 
-@pytest.mark.provokes_bug
-def test_on_purpose():
-    log(KeyError())
+@pytest.mark.provokes_bug(only=KeyError)
+@pytest.mark.parametrize("bug", [KeyError, TypeError])
+def test_on_purpose(bug):
+    log(bug())
 """
 
 
@@ -81,4 +82,5 @@ def test_logged_bug_fails_its_test_at_once_and_an_outage_does_not(tmp_path: Path
     assert "FAILED test_it.py::test_process" in done.stdout
     assert "in_a_process" in done.stdout
     assert "FAILED test_it.py::test_output" in done.stdout
-    assert "4 failed, 2 passed" in done.stdout
+    assert "FAILED test_it.py::test_on_purpose[TypeError]" in done.stdout
+    assert "5 failed, 2 passed" in done.stdout

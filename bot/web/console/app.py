@@ -30,7 +30,7 @@ from bot.web.streams import EventStreams
 from engine.game.operations import Operator, Verb
 from engine.retries import is_set_within, log_outage
 from engine.service.core.context import Services
-from engine.service.core.errors import SERVER_ERRORS, describe_error, is_server_error
+from engine.service.core.errors import SERVER_ERRORS, describe_error, is_bug
 from engine.service.core.limits import BadLimitError
 from engine.service.core.metrics import Rejection
 from engine.service.core.requests import UnknownRoomError
@@ -221,7 +221,7 @@ def _explain(error: Exception) -> HTTPException:
         return HTTPException(404, str(error))
     if isinstance(error, BadLimitError):
         return HTTPException(400, str(error))
-    if is_server_error(error):
+    if not is_bug(error):
         log_outage("console_unavailable", error=describe_error(error))
         return HTTPException(503, "Redis or the database doesn't answer.")
     _log.error("console_failed", exc_info=error)

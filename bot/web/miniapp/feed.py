@@ -21,7 +21,7 @@ from engine.ids import PlayerId, RoomId, RoundId
 from engine.lanes.server import reset_pools
 from engine.retries import is_set_within, log_outage
 from engine.service.core.context import Services
-from engine.service.core.errors import describe_error, is_server_error
+from engine.service.core.errors import describe_error, is_bug, is_server_error
 from engine.service.core.tasks import cancel_on_stop
 from engine.service.play.miniapp_views import RoomView, add_own_guesses, read_room_view
 
@@ -254,10 +254,10 @@ class RoomFeed:
             try:
                 view = await read_room_view(self._services, room_id)
             except Exception as error:  # noqa: BLE001 - the readers wait for the next attempt
-                if is_server_error(error):
-                    log_outage("miniapp_unavailable", error=describe_error(error))
-                else:
+                if is_bug(error):
                     _log.exception("room_not_read", room=room_id)
+                else:
+                    log_outage("miniapp_unavailable", error=describe_error(error))
                 room.changed.set()
                 await asyncio.sleep(_RETRY_S)
                 continue

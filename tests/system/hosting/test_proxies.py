@@ -72,7 +72,6 @@ async def send_credentials_to_stopped_bot(url: str, log: Path) -> None:
     await wait_until(lambda: "/page/stream" in log.read_text(), "the last request is logged")
 
 
-@pytest.mark.slow
 async def test_proxy_may_take_six_seconds_to_connect(
     telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import aiohttp
 import pytest
+from telegram.error import TelegramError
 
 from bot.texts.translations import ENGLISH, TRANSLATIONS
 from engine.retries import summarize_error
@@ -210,7 +211,7 @@ async def _run_rows(table: Table, shared: Shared, telegram: FakeTelegram) -> lis
 
 # SQLite syncs each commit, one at a time. On a busy disk the cases would time out.
 @on_postgres
-@pytest.mark.provokes_bug  # an unknown 400 counts as our fault
+@pytest.mark.provokes_bug(only=TelegramError)  # an unknown 400 counts as our fault
 @pytest.mark.usefixtures("no_chat_limits")
 async def test_bot_recovers_from_each_failure_of_each_method(
     table: Table,

@@ -97,7 +97,6 @@ async def test_admins_other_controls_overtake_a_chat_that_does_not_move(
     assert await services.updates.count_jobs() == 0
 
 
-@pytest.mark.slow
 async def test_admins_pause_passes_a_full_chat_whose_members_flood_it_with_pause(
     services: Services, inbox: Inbox, playing: Room, group: Chat
 ) -> None:

@@ -3,7 +3,6 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-import pytest
 from redis.asyncio import Redis
 
 from bot.telegram.client.admins import ChatAdmins
@@ -49,7 +48,6 @@ async def test_process_starts_on_a_full_redis_and_scores_the_waiting_guesses(
         await wait_until(playing.is_over, "the guess is scored")
 
 
-@pytest.mark.slow
 async def test_presses_that_fill_redis_are_dropped_until_other_chats_are_answered(
     redis: Redis, run_bot: RunBot, inbox: Inbox, playing: Room, group: Chat, *, ben: User
 ) -> None:
