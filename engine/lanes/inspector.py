@@ -15,7 +15,6 @@ from engine.lanes.jobs import (
     check_range,
     find_job_id,
     find_pending_seq,
-    parse_lease,
     parse_record,
 )
 from engine.lanes.scripts import SCRIPT_BATCH_SIZE, Scripts, split_for_scripts
@@ -87,15 +86,14 @@ class Inspector:
         records = await self.browse(state, group, SCRIPT_BATCH_SIZE)
         return min((record.seq for record in records), default=None)
 
-    async def find_stuck_groups(self, lease_ms: int) -> set[str]:
-        """Return the groups with a job that has been in flight for longer than ``lease_ms``."""
-        check_range("lease_ms", lease_ms, 0)
-        entries = await self.read_entries(State.IN_FLIGHT)
-        if not entries:  # reading the clock would write to an idle queue
-            return set()
-        before_us = await self.now_us() - lease_ms * 1000
-        leases = map(parse_lease, entries)
-        return {group for group, claimed_us in leases if claimed_us < before_us}
+    async def find_stuck_groups(self, limit_ms: int) -> set[str]:
+        """Return the groups that are held or in flight, and stuck. See `GroupStats.is_stuck`."""
+        check_range("limit_ms", limit_ms, 0)
+        in_flight, held = await self._server.run(
+            ("ZRANGE", f"{self._prefix}gactive", 0, -1), ("ZRANGE", f"{self._prefix}held", 0, -1)
+        )
+        groups = await self._describe_groups({group.decode() for group in in_flight + held})
+        return {group.id for group in groups if group.is_stuck(limit_ms)}
 
     async def count_busy_groups(self) -> int:
         """Count the groups on the ring plus the groups with jobs in flight.
@@ -147,10 +145,7 @@ class Inspector:
         depths = await self.count_waiting_by_group()
         deepest = heapq.nlargest(top, depths, key=depths.__getitem__)
         shown = dict.fromkeys([*deepest, *map(ids.check, groups)])
-        described: list[GroupStats] = []
-        for batch in split_for_scripts(shown):
-            rows = await self._scripts.run("stats", *batch)
-            described.extend(map(self._parse_group, batch, rows))
+        described = await self._describe_groups(shown)
         totals = await self._scripts.run("totals")
         waiting, scheduled, in_flight, dead, is_paused, wait_us, expirations, failures = totals
         return Stats(
@@ -204,8 +199,15 @@ class Inspector:
         (entries,) = await self._server.run(("ZRANGE", key, 0, count - 1))
         return list(entries)
 
+    async def _describe_groups(self, groups: Iterable[str]) -> list[GroupStats]:
+        described: list[GroupStats] = []
+        for batch in split_for_scripts(groups):
+            rows = await self._scripts.run("stats", *batch)
+            described.extend(map(self._parse_group, batch, rows))
+        return described
+
     def _parse_group(self, group: str, row: list[Any]) -> GroupStats:
-        waiting, in_flight, ceiling, weight, oldest_us, payload, lease_us, is_paused = row
+        waiting, in_flight, ceiling, weight, oldest_us, payload, lease_us, paused, failing = row
         return GroupStats(
             id=group,
             waiting=waiting,
@@ -215,7 +217,8 @@ class Inspector:
             oldest_ms=oldest_us // 1000,
             oldest_payload=payload,
             lease_ms=lease_us // 1000,
-            is_paused=bool(is_paused),
+            is_paused=bool(paused),
+            is_failing=bool(failing),
         )
 
     def _build_key(self, state: State, group: str | None) -> str:

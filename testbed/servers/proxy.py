@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import math
 import socket
 import struct
 from pathlib import Path
@@ -19,11 +20,16 @@ class Link:
 
 
 class Proxy:
-    """Forwards connections from ``port`` on loopback to ``server``, a unix socket or a port."""
+    """Forwards connections from ``port`` on loopback to ``server``, a unix socket or a port.
+
+    A request above ``max_request_bytes`` stalls its connection, like a link with a wrong MTU.
+    """
 
     def __init__(self, server: Path | int) -> None:
         self.server = server
         self.port = 0
+        self.max_request_bytes = math.inf
+        self.has_dropped = False
         self._is_silent = False
         self._links: dict[asyncio.Task[None], Link] = {}
 
@@ -106,6 +112,9 @@ class Proxy:
     ) -> None:
         with contextlib.suppress(OSError, RuntimeError):  # uvloop's error for a closed connection
             while chunk := await reader.read(65_536):
+                if flag == "passes_requests" and len(chunk) > self.max_request_bytes:
+                    link.passes_requests = False
+                    self.has_dropped = True
                 if getattr(link, flag):
                     writer.write(chunk)
                     await writer.drain()

@@ -1,5 +1,5 @@
 #!lua
--- Returns dead letters to their lanes and resets their failure counts.
+-- Returns dead letters to their lanes and clears their failures.
 --
 -- Arguments: job IDs
 -- Reply:     the number of redriven jobs
@@ -10,6 +10,7 @@ for _, id in ipairs(ARGV) do
   local job = read_job(id)
   if job and call('ZREM', base .. 'dead', job.group .. id) == 1 then
     job.failures = 0
+    job.error = ''
     write_job(job)
     append_to_lane(job, now)
     join_ring({ job.group }, now)

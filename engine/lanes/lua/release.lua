@@ -1,11 +1,19 @@
 #!lua flags=allow-oom
 -- Returns leased jobs to their original turns without counting a failure.
 --
--- Arguments: leases; stale ones are ignored
+-- Arguments: error (empty for none), then leases; stale ones are ignored
 -- Reply:     nil
--- Writes:    active, gactive, g:<group>:*, state, ring, served, wake
-local leases, groups = end_leases(ARGV)
+-- Writes:    jobs, active, gactive, g:<group>:*, state, ring, served, wake
+local error = ARGV[1]
+local leases, groups = end_leases({ unpack(ARGV, 2) })
 if not leases[1] then return end
 local now = advance_clock(0)
-for _, lease in ipairs(leases) do return_to_turn(lease, now) end
+for _, lease in ipairs(leases) do
+  local job = error ~= '' and read_job(job_of(lease))
+  if job and job.error ~= error then
+    job.error = error
+    write_job(job)
+  end
+  return_to_turn(lease, now)
+end
 join_ring(groups, now)

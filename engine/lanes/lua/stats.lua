@@ -3,7 +3,7 @@
 --
 -- Arguments: groups
 -- Reply:     per group { waiting, in_flight, ceiling, weight, oldest_us, oldest_payload, lease_us,
---            is_paused }
+--            is_paused, is_failing }
 local now = read_clock()
 local default_ceiling = call('HGET', base .. 'state', 'ceiling') or 0 -- 0: nothing was claimed yet
 local function read_score(key, group, default)
@@ -24,9 +24,9 @@ local function read_lease_us(group)
   return now - claimed
 end
 
--- Each lane's oldest job is in flight, in the group's current turn or in the next. A turn is sorted
--- by age.
-local function read_oldest_job(group)
+-- Returns a group's oldest job, and whether a job at the head of the group has an error. Each lane's
+-- oldest job is in flight, in the group's current turn or in the next. A turn is sorted by age.
+local function read_head(group)
   local ids = {}
   for i, lease in ipairs(leases[group]) do ids[i] = job_of(lease) end
   local turn = read_turn(group) or 0
@@ -36,16 +36,18 @@ local function read_oldest_job(group)
     if entry then table.insert(ids, pending_job_of(entry)) end
   end
   local oldest = { seq = now, payload = '' }
+  local is_failing = false
   for _, id in ipairs(ids) do
     local job = read_job(id)
     if job and tonumber(job.seq) < tonumber(oldest.seq) then oldest = job end
+    if job and job.error ~= '' then is_failing = true end
   end
-  return oldest
+  return oldest, is_failing
 end
 
 local rows = {}
 for _, group in ipairs(ARGV) do
-  local oldest = read_oldest_job(group)
+  local oldest, is_failing = read_head(group)
   rows[#rows + 1] = {
     call('ZCARD', pending_key(group)),
     read_score('gactive', group, 0),
@@ -55,6 +57,7 @@ for _, group in ipairs(ARGV) do
     oldest.payload,
     read_lease_us(group),
     call('SISMEMBER', base .. 'paused', group),
+    is_failing and 1 or 0,
   }
 end
 return rows

@@ -138,11 +138,19 @@ class Model:
         self.expirations += len(expired)
         for lease in expired:
             del state.active[lease]
-        for lease in expired:
-            if self._max_attempts:
-                self._fail(lease[:14] + lease[14:28], "its lease expired", now)
-            else:
+        failures = [self._read_failures(lease[14:28]) for lease in expired]
+        may_keep_turn = bool(self._lap_jobs) and self._max_attempts > 2
+        at_limit = sum(count + 1 >= self._max_attempts for count in failures)
+        spare_attempts = 1 if may_keep_turn and at_limit > 1 else 0
+        for lease, count in zip(expired, failures, strict=True):
+            if not self._max_attempts:
                 self._return_to_turn(lease, now)
+            elif may_keep_turn and count == 0:
+                self._write_note(lease[14:28], 1, "its lease expired")
+                self.failures += 1
+                self._return_to_turn(lease, now)
+            else:
+                self._fail(lease[:28], "its lease expired", now, spare_attempts=spare_attempts)
         self._join([lease[:14] for lease in expired], now)
 
     def complete(self, jobs: Iterable[Job], now: int) -> None:
@@ -152,9 +160,11 @@ class Model:
             groups.append(job.group)
         self._join(groups, now)
 
-    def release(self, jobs: Iterable[Job], now: int) -> None:
+    def release(self, jobs: Iterable[Job], error: str, now: int) -> None:
         released = self._end(jobs)
         for job in released:
+            if error:
+                self._write_note(job.id, self._read_failures(job.id), error)
             self._return_to_turn(job.lease, now)
         self._join([job.group for job in released], now)
 
@@ -258,7 +268,7 @@ class Model:
         for job_id in job_ids:
             record = self.state.jobs.get(job_id, "")
             if self.state.dead.pop(record[:14] + job_id, None):
-                self.state.jobs[job_id] = record[:44] + "000" + record[47:]
+                self._write_note(job_id, 0, "")
                 self._append(job_id, now)
                 self._join([record[:14]], now)
                 redriven += 1
@@ -295,14 +305,24 @@ class Model:
         waiting.append((turn, entry))
         waiting.sort()
 
-    def _fail(self, entry: str, error: str, now: int, delay_ms: int | None = None) -> bool:
-        record = self.state.jobs[entry[14:]]
-        failures, payload = int(record[44:47]) + 1, record[50 + int(record[47:50]) :]
-        _, separator, dedup = record[50 : 50 + int(record[47:50])].partition("\0")
+    def _read_failures(self, job_id: str) -> int:
+        return int(self.state.jobs[job_id][44:47])
+
+    def _write_note(self, job_id: str, failures: int, error: str) -> None:
+        record = self.state.jobs[job_id]
+        payload_at = 50 + int(record[47:50])
+        _, separator, dedup = record[50:payload_at].partition("\0")
         note = error + separator + dedup
-        self.state.jobs[entry[14:]] = f"{record[:44]}{failures:03}{len(note):03}{note}{payload}"
+        header = f"{record[:44]}{failures:03}{len(note):03}"
+        self.state.jobs[job_id] = header + note + record[payload_at:]
+
+    def _fail(
+        self, entry: str, error: str, now: int, delay_ms: int | None = None, spare_attempts: int = 0
+    ) -> bool:
+        failures = self._read_failures(entry[14:]) + 1
+        self._write_note(entry[14:], failures, error)
         self.failures += 1
-        if self._max_attempts and failures >= self._max_attempts:
+        if self._max_attempts and failures >= self._max_attempts + spare_attempts:
             self.state.dead[entry] = now
             return True
         due = self.due.get(entry, 0.0) if delay_ms is None else now + delay_ms * 1000

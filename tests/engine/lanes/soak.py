@@ -38,7 +38,7 @@ class Soak:
     def __init__(self, redis: Redis, seed: int) -> None:
         self._redis = redis
         self._random = random.Random(seed)
-        max_attempts = self._random.choice([None, 3])
+        max_attempts = (3, None, 2)[seed // 2 % 3]
         is_exclusive = seed % 2 == 1
         lap_jobs = self._random.choice([6, 16, 200]) if is_exclusive else None
         ceiling = 100 if is_exclusive else self._random.choice([1, 3])
@@ -156,8 +156,9 @@ class Soak:
 
     async def _release(self) -> None:
         jobs = self._some_claimed()
-        await self._lanes.release(jobs)
-        self._model.release(jobs, await self._now())
+        error = self._random.choice(["", "it is locked"])
+        await self._lanes.release(jobs, error=error)
+        self._model.release(jobs, error, await self._now())
 
     async def _retry(self) -> None:
         delay_ms = self._random.choice([None, None, 0, 2_000])

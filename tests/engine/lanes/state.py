@@ -6,8 +6,6 @@ from typing import Any
 
 from redis.asyncio import Redis
 
-from engine.lanes.jobs import parse_lease
-
 BASE = "emq:{cm}:"
 _DUMP = """
 local dump = {}
@@ -46,6 +44,10 @@ class State:
     state: dict[str, str] = field(default_factory=dict)
     wake: list[str] = field(default_factory=list)
     dedups: dict[str, str] = field(default_factory=dict)
+
+
+def read_claim_time(lease: str) -> int:
+    return int(lease[28:44])
 
 
 async def read_state(redis: Redis) -> State:
@@ -105,7 +107,7 @@ def check_invariants(state: State, ceiling: int, *, is_exclusive: bool) -> None:
     }
     if is_exclusive:
         servable -= set(in_flight)
-        claims = {parse_lease(lease.encode()) for lease in state.active}
+        claims = {(lease[:14], read_claim_time(lease)) for lease in state.active}
         assert len(claims) == len(in_flight), "no two claims have jobs of one group"
     assert sorted(state.ring) == sorted(servable), (
         "a group is on the ring once if it can be served, else not at all"

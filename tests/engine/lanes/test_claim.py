@@ -153,6 +153,21 @@ async def test_idle_queue_is_not_written_to(redis: Redis) -> None:
     assert await read_state(redis) == before
 
 
+@pytest.mark.parametrize(("expiries", "first"), [(1, b"right guess"), (2, b"copy")])
+async def test_job_of_an_exclusive_queue_keeps_its_turn_at_its_first_expiry_only(
+    redis: Redis, expiries: int, first: bytes
+) -> None:
+    lanes = Lanes(redis, "cm", job_kind="JOB", is_exclusive=True)
+    await lanes.enqueue(room(1), job(1), b"right guess", lane=player(1))
+    for _ in range(expiries):
+        await travel(redis, 60_000)
+        assert await lanes.claim(1, 60_000)
+    await lanes.enqueue(room(1), job(2), b"copy", lane=player(2))
+    await travel(redis, 60_000)
+    (claimed,) = await lanes.claim(1, 60_000)
+    assert claimed.payload == first
+
+
 async def test_stale_fencing_token_is_rejected_even_if_the_job_id_is_reused(
     lanes: Lanes, redis: Redis
 ) -> None:
