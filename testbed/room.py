@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from sqlalchemy import select
 
-from bot.commands import CommandDispatcher
+from bot.dispatcher import CommandDispatcher
 from engine.game.messages import OutgoingMessage, Refusal, RefusedError
 from engine.game.model import Account, ChatLocation, Room as RoomModel, Round
 from engine.game.operations import Operator

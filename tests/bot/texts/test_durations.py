@@ -1,6 +1,6 @@
 import pytest
 
-from bot.commands import reduce_input
+from bot.command_parser import reduce_input
 from bot.texts.durations import read_minutes
 
 

@@ -1,7 +1,7 @@
 import pytest
 from telegram import Update
 
-from bot.commands import reduce_input
+from bot.command_parser import reduce_input
 from bot.telegram.inbound.allow_list import reduce_update
 
 

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from bot.commands import reduce_input
+from bot.command_parser import reduce_input
 from engine.game.days import HOUR_MS, render_clock
 from engine.game.messages import AdminAction, Reason, Refusal, RoundOver
 from engine.game.settings import HOUR, MORNING, OFF, ON, Setting

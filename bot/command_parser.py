@@ -1,0 +1,116 @@
+"""Finds a command of ``COMMANDS`` and its arguments, in typed text or in a button."""
+
+import re
+from typing import Final, NamedTuple
+
+from bot.commands import COMMANDS_BY_NAME, Button, Check, Command, Query
+from engine.game import parsing
+
+_COMMAND: Final = re.compile(r"/(\w+)(?:@(\w+))?\s*(.*)", re.ASCII | re.DOTALL)
+_AFTER_MENTION: Final = r"[,،:!.?]*[\s\u200e\u200f]*"
+"""Punctuation, and then spaces and the direction marks of right-to-left text."""
+_LEADING_MENTION: Final = re.compile(rf"^@\w+{_AFTER_MENTION}")
+_MAX_ARGUMENT_CHARACTERS: Final = 128
+"""How much text after a command is searched for its arguments. Valid ones are far shorter."""
+
+
+class TypedCommand(NamedTuple):
+    """The parts of ``/name@addressee arguments``. A missing part is empty."""
+
+    name: str
+    addressee: str
+    arguments: str
+
+    def is_for(self, bot_username: str) -> bool:
+        return self.addressee.lower() in {"", bot_username.lower()}
+
+
+def parse_command(text: str, bot_username: str) -> TypedCommand | None:
+    """Split a text that has the form of a command. It may be unknown, or meant for another bot."""
+    found = _COMMAND.fullmatch(_move_mention(text, bot_username))
+    return TypedCommand(*found.groups("")) if found else None
+
+
+def reduce_input(text: str, bot_username: str, *, is_private: bool) -> str | None:
+    """Return the command or guess in typed text, with ``OMITTED`` in place of anything else.
+
+    Return None if the game ignores the text. In a private chat, any text gets an answer.
+    """
+    typed = parse_command(text, bot_username)
+    if typed is None:
+        return _reduce_talk(text, is_private=is_private)
+    if not typed.is_for(bot_username):
+        return None
+    name, addressee, arguments = typed
+    command = COMMANDS_BY_NAME.get(name.lower())
+    if command is None:
+        # Other bots have /guess too, so it counts only before emoji. Any other command is a word.
+        talk = arguments if name.lower() == "guess" else text
+        return _reduce_talk(talk, is_private=is_private)
+    head = f"/{name}@{addressee}" if addressee else f"/{name}"
+    if not arguments.strip():
+        return head
+    return f"{head} {_reduce_arguments(command, arguments)}"
+
+
+def _move_mention(text: str, bot_username: str) -> str:
+    """Rewrite ``@bot /newgame`` or ``/newgame 5 @bot`` with ``/newgame@bot``. Other texts stay.
+
+    A name that is attached to the command decides. Otherwise our name wins over other bots'.
+    """
+    if "@" not in text or "/" not in text:
+        return text
+    command = find_command(text)
+    names = rf"{bot_username}|\w+bot"
+    if command and command.names_member:
+        names = bot_username
+    mention = re.compile(rf"@(?<!\w@)({names})\b{_AFTER_MENTION}", re.IGNORECASE)
+    bots = [bot.lower() for bot in mention.findall(text)]
+    if not bots:
+        return text
+    rest = mention.sub(" ", text.replace(", @", " @"))
+    found = _COMMAND.fullmatch(rest.strip())
+    if found is None:
+        return text
+    name, addressee, arguments = found.groups("")
+    mentioned = bot_username if bot_username.lower() in bots else bots[0]
+    return f"/{name}@{addressee or mentioned} {arguments}"
+
+
+def _reduce_talk(text: str, *, is_private: bool) -> str | None:
+    if is_private:
+        return parsing.reduce_guess(text)
+    return parsing.reduce_possible_guess(text)
+
+
+def find_command(text: str) -> Command | Query | None:
+    """Return the command that a text names, whichever bot it is addressed to, or None."""
+    found = _COMMAND.fullmatch(_LEADING_MENTION.sub("", text))
+    return COMMANDS_BY_NAME.get(found[1].lower()) if found else None
+
+
+def find_button(text: str) -> Button:
+    """Return what a button with a text such as ``/newgame easy`` does."""
+    name, _, arguments = text.removeprefix("/").partition(" ")
+    command = COMMANDS_BY_NAME.get(name)
+    if command is None or not re.fullmatch(command.button_syntax, arguments):
+        return Button.NONE
+    return command.button
+
+
+def find_explicit_guess(text: str) -> str | None:
+    """Return the text after the guess command, or None if the text is not that command."""
+    command = find_command(text)
+    if command is None or command.check is not Check.GUESS:
+        return None
+    return _COMMAND.sub(r"\3", text)
+
+
+def _reduce_arguments(command: Command | Query, arguments: str) -> str:
+    if command.check is Check.GUESS:
+        return parsing.reduce_guess(arguments)
+    words = " ".join(arguments.split())
+    known = command.find_arguments(words[:_MAX_ARGUMENT_CHARACTERS])
+    if known is None:
+        return parsing.OMITTED
+    return known if len(known) == len(words) else f"{known} {parsing.OMITTED}"

@@ -1,0 +1,92 @@
+"""Runs what players type: a command of ``COMMANDS``, or a guess."""
+
+from bot.command_parser import parse_command
+from bot.commands import COMMANDS_BY_NAME, Check, Command, CommandRequest, Query
+from bot.quotas import Quota
+from engine.game.messages import Reason, RefusedError
+from engine.game.model import Account
+from engine.game.request_id import is_shown_outside_chat
+from engine.service.admin.access import AskIfAdmin, check_access, check_admin, check_not_ignored
+from engine.service.admin.pause import is_idle
+from engine.service.core.context import Outcome, Services
+from engine.service.core.metrics import Rejection
+from engine.service.core.requests import Request, post_refusal
+from engine.service.play.intake import GuessIntake
+
+
+class CommandDispatcher:
+    """Handles what players type. Commands that name another bot are ignored."""
+
+    def __init__(self, services: Services, username: str) -> None:
+        self._services = services
+        self._username = username.lower()
+        self.intake = GuessIntake(services)
+        self._quota = Quota("30 per minute", services.metrics, Rejection.STANDINGS)
+
+    async def handle(
+        self,
+        request: Request,
+        text: str,
+        ask_if_admin: AskIfAdmin,
+        replied_to: Account | None = None,
+    ) -> Outcome:
+        """Handle a typed message. A refusal is posted to its chat."""
+        try:
+            return await self.run(request, text, ask_if_admin, replied_to)
+        except RefusedError as error:
+            return await post_refusal(self._services, request, error.refusal)
+
+    async def run(
+        self,
+        request: Request,
+        text: str,
+        ask_if_admin: AskIfAdmin,
+        replied_to: Account | None = None,
+    ) -> Outcome:
+        """Like ``handle``, but raise ``RefusedError``."""
+        typed = parse_command(text, self._username)
+        if typed is None:
+            return await self.intake.submit(request, text)
+        if not typed.is_for(self._username):
+            return Outcome.IGNORED
+        command = COMMANDS_BY_NAME.get(typed.name.lower())
+        if command is None:
+            return await self.intake.submit(request, text)
+        command_request = CommandRequest(
+            request.location,
+            request.account,
+            request.request_id,
+            request.language,
+            request.is_channel,
+            request.received_ms,
+            request.commented_post,
+            arguments=typed.arguments,
+            ask_if_admin=ask_if_admin,
+            intake=self.intake,
+            replied_to=replied_to,
+        )
+        if not typed.addressee and await self._is_for_another_bot(command, command_request):
+            return Outcome.IGNORED
+        await self._check_permissions(command, command_request)
+        is_limited = command.is_costly and not request.location.is_private
+        if is_limited and not self._quota.try_spend(request.location.chat_ref):
+            raise RefusedError(Reason.TOO_MANY_COMMANDS)
+        return await command.run(self._services, command_request)
+
+    async def _is_for_another_bot(self, command: Command | Query, request: CommandRequest) -> bool:
+        if not command.is_shared_name or command.find_arguments(request.arguments):
+            return False
+        if request.location.is_private or is_shown_outside_chat(request.request_id):
+            return False
+        return await is_idle(self._services, request.location)
+
+    async def _check_permissions(self, command: Command | Query, request: CommandRequest) -> None:
+        if isinstance(command, Command) and request.is_channel:  # it could be anybody
+            raise RefusedError(Reason.SENT_AS_CHANNEL)
+        match command.check:
+            case Check.ACCESS:
+                await check_access(self._services, request)
+            case Check.ADMIN:
+                await check_admin(self._services, request, request.ask_if_admin)
+            case Check.NOT_IGNORED if not is_shown_outside_chat(request.request_id):
+                await check_not_ignored(self._services, request)
