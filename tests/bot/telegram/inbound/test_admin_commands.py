@@ -12,7 +12,7 @@ from engine.service.core.context import Services
 from engine.service.core.requests import OUTBOX_CAP
 from engine.service.core.updates import (
     CHAT_CAP,
-    RESERVED_CONTROLS,
+    RESERVED_ADMIN_COMMANDS,
     SENDER_CAP,
     group_of_chat,
     urgent_group_of_chat,
@@ -33,14 +33,14 @@ from tests.bot.telegram.inbound.entry import (
 )
 
 
-async def build_controls(chat: Chat, user: User, *controls: str) -> list[Json]:
-    """Type each control that is a command, and press the others."""
+async def build_commands(chat: Chat, user: User, *commands: str) -> list[Json]:
+    """Type each command, or press a button for one that begins with ``press``."""
     updates = []
-    for control in controls:
-        if control.startswith("/"):
-            updates += build_updates(chat, user, control)
+    for command in commands:
+        if command.startswith("/"):
+            updates += build_updates(chat, user, command)
         else:
-            updates.append(await build_press(chat, user, control.removeprefix("press ")))
+            updates.append(await build_press(chat, user, command.removeprefix("press ")))
     return updates
 
 
@@ -70,28 +70,28 @@ async def deliver_to_new_bot(services: Services, chat: Chat, updates: Sequence[J
         await handle_all(services, inbox)
 
 
-@pytest.mark.parametrize("control", ["/pause", "press c:pause:on"])
+@pytest.mark.parametrize("command", ["/pause", "press c:pause:on"])
 async def test_only_an_admins_pause_overtakes_a_chat_that_does_not_move(
-    services: Services, inbox: Inbox, playing: Room, group: Chat, ben: User, *, control: str
+    services: Services, inbox: Inbox, playing: Room, group: Chat, ben: User, *, command: str
 ) -> None:
     await stop_backlog(services, group)
     await inbox.take(build_updates(group, group.owner, "/top", SENDER_CAP))
-    await inbox.take(await build_controls(group, ben, control))
+    await inbox.take(await build_commands(group, ben, command))
     await handle_urgent(services, inbox, group)
     assert not await is_paused(playing)
-    await inbox.take(await build_controls(group, group.owner, control))
+    await inbox.take(await build_commands(group, group.owner, command))
     await handle_urgent(services, inbox, group)
     assert await is_paused(playing)
-    assert await services.updates.count_jobs() == SENDER_CAP + 1, "the member's control waits"
+    assert await services.updates.count_jobs() == SENDER_CAP + 1, "the member's command waits"
     assert group.telegram.calls["getChatAdministrators", 200] == 1
 
 
-async def test_admins_other_controls_overtake_a_chat_that_does_not_move(
+async def test_admins_other_commands_overtake_a_chat_that_does_not_move(
     services: Services, inbox: Inbox, playing: Room, group: Chat
 ) -> None:
     await playing.post("/pause")
     await stop_backlog(services, group)
-    await inbox.take(await build_controls(group, group.owner, "/resume", "/ignore", "/settings"))
+    await inbox.take(await build_commands(group, group.owner, "/resume", "/ignore", "/settings"))
     await handle_urgent(services, inbox, group)
     assert not await is_paused(playing)
     assert await services.updates.count_jobs() == 0
@@ -104,14 +104,14 @@ async def test_admins_pause_passes_a_full_chat_whose_members_flood_it_with_pause
     await stop_backlog(services, group)
     flood = build_crowd_updates(group, "/pause", people=105, each=100)
     await inbox.take(flood + build_updates(group, group.owner, "/pause"))
-    assert await services.updates.count_jobs() == CHAT_CAP + 5 * RESERVED_CONTROLS + 1
+    assert await services.updates.count_jobs() == CHAT_CAP + 5 * RESERVED_ADMIN_COMMANDS + 1
     await handle_urgent(services, inbox, group)
     assert await is_paused(playing)
     assert await services.updates.count_jobs() == CHAT_CAP
     assert read_counter(services, "rejections", bound="inbox_full") == len(flood) - CHAT_CAP
 
 
-async def test_known_members_controls_cost_one_lookup_a_poll_and_are_not_urgent(
+async def test_known_members_commands_cost_one_lookup_a_poll_and_are_not_urgent(
     services: Services, redis: Redis, inbox: Inbox, group: Chat
 ) -> None:
     await stop_backlog(services, group)
@@ -146,34 +146,34 @@ async def test_new_admin_is_urgent_although_an_old_list_names_a_member(
 
 
 @pytest.mark.parametrize(("members", "busy_chats"), [(0, 0), (98, 0), (0, 20)])
-async def test_controls_of_several_admins_keep_their_order(
+async def test_commands_of_several_admins_keep_their_order(
     services: Services, playing: Room, group: Chat, ben: User, *, members: int, busy_chats: int
 ) -> None:
     await group.set_status(ben, "administrator")
     updates = build_crowd_updates(group, "/pause", people=members, each=1)
-    updates += await build_controls(group, group.owner, "/pause", "/resume", "/pause")
-    updates += await build_controls(group, ben, "/resume")
-    for _ in range(busy_chats):  # a claim then takes only one control
+    updates += await build_commands(group, group.owner, "/pause", "/resume", "/pause")
+    updates += await build_commands(group, ben, "/resume")
+    for _ in range(busy_chats):  # a claim then takes only one command
         updates += build_updates(group.telegram.supergroup("Busy", ben), ben, "/top")
     await deliver_to_new_bot(services, group, updates)
     assert await list_changes(playing) == ["paused", "resumed"] * 2
 
 
 @pytest.mark.parametrize(
-    ("controls", "ends_paused"),
+    ("commands", "ends_paused"),
     [
         (("/pause", "/pause", "/resume"), False),
         (("/resume", "/pause"), True),
         (("press /resume", "/pause"), True),
     ],
 )
-async def test_refused_control_has_no_effect_when_it_runs_again(
-    services: Services, playing: Room, group: Chat, controls: Sequence[str], *, ends_paused: bool
+async def test_refused_command_has_no_effect_when_it_runs_again(
+    services: Services, playing: Room, group: Chat, commands: Sequence[str], *, ends_paused: bool
 ) -> None:
     for _ in range(OUTBOX_CAP // 2):  # refusals are no longer answered
         await playing.post("/top")
     await playing.post("/resume")  # causes this minute's notice of the flood
-    updates = await build_controls(group, group.owner, *controls)
+    updates = await build_commands(group, group.owner, *commands)
     for _ in range(2):
         await deliver_to_new_bot(services, group, updates)
         assert await is_paused(playing) is ends_paused
@@ -190,12 +190,12 @@ async def test_pause_that_was_left_to_a_music_bot_has_no_effect_when_it_runs_aga
     assert not await is_paused(room)
 
 
-async def test_controls_run_in_order_after_one_failed_lookup(
+async def test_commands_run_in_order_after_one_failed_lookup(
     services: Services, playing: Room, group: Chat, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("bot.telegram.client.admins._RETRY_S", 0.1)
     group.telegram.faults.append(Fault("getChatAdministrators", status=500))
-    updates = await build_controls(group, group.owner, "/pause", "/resume")
+    updates = await build_commands(group, group.owner, "/pause", "/resume")
     await deliver_to_new_bot(services, group, updates)
     assert await list_changes(playing) == ["paused", "resumed"]
 
@@ -204,7 +204,7 @@ async def test_pause_that_could_not_be_verified_never_follows_a_later_resume(
     services: Services, playing: Room, group: Chat
 ) -> None:
     group.telegram.faults.append(Fault("getChatAdministrators", retry_after_s=30))
-    pause = await build_controls(group, group.owner, "press c:pause:on")
+    pause = await build_commands(group, group.owner, "press c:pause:on")
     await deliver_to_new_bot(services, group, pause)
     await deliver_to_new_bot(services, group, build_updates(group, group.owner, "/resume"))
     await deliver_to_new_bot(services, group, pause)
@@ -238,7 +238,7 @@ async def test_taps_do_not_wait_for_a_lookup_that_hangs(
     for method in ("getChatAdministrators", "getChatMember"):
         group.telegram.faults.append(Fault(method, delay_ms=600_000))
     assert HANDLER_TIMEOUT_S < 1
-    await inbox.take(await build_controls(group, ben, *[slow] * 50))  # the waits must not add up
+    await inbox.take(await build_commands(group, ben, *[slow] * 50))  # the waits must not add up
     await inbox.take(await build_tapped_guess(playing, group, ben))
     async with handling(inbox):
         await wait_until(playing.services.guesses.count_jobs, "the tapped guess is accepted")
