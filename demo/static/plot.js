@@ -20,12 +20,14 @@ export function drawPlot(svg, run) {
   const { waits } = run;
   const bottom = height - MARGIN.bottom;
   const rowHeight = (bottom - MARGIN.top) / Math.max(MIN_ROWS, waits.length);
-  const x = (seconds) => MARGIN.left + (Math.min(seconds, SPAN_S) / SPAN_S) * (width - MARGIN.left);
+  const x = seconds => MARGIN.left + (Math.min(seconds, SPAN_S) / SPAN_S) * (width - MARGIN.left);
   const shapes = [];
 
   const fastX = x(TICKS_S.at(-1));
   const upright = `translate(${width - 14} ${MARGIN.top + 6}) rotate(90)`;
-  shapes.push(`<rect class="fast" x="${fastX}" y="${MARGIN.top}" width="${width - fastX}" height="${bottom - MARGIN.top}"/>`);
+  shapes.push(
+    `<rect class="fast" x="${fastX}" y="${MARGIN.top}" width="${width - fastX}" height="${bottom - MARGIN.top}"/>`,
+  );
   shapes.push(`<text transform="${upright}">full speed</text>`);
   for (const tick of TICKS_S) {
     shapes.push(`<line x1="${x(tick)}" x2="${x(tick)}" y1="${MARGIN.top}" y2="${bottom}"/>`);
@@ -37,9 +39,13 @@ export function drawPlot(svg, run) {
     const length = Math.max(4, x(endS) - left);
     const top = MARGIN.top + row * rowHeight;
     const classes = isSlow(run, wait) ? "you slow" : wait.sender;
-    shapes.push(`<rect class="${classes}" x="${left}" y="${top}" width="${length}" height="${0.75 * rowHeight}" rx="2"/>`);
+    shapes.push(
+      `<rect class="${classes}" x="${left}" y="${top}" width="${length}" height="${0.75 * rowHeight}" rx="2"/>`,
+    );
     if (wait.sender === "you") {
-      shapes.push(`<text class="${classes}" x="${left - 4}" y="${top + 0.375 * rowHeight + 4}" text-anchor="end">you</text>`);
+      shapes.push(
+        `<text class="${classes}" x="${left - 4}" y="${top + 0.375 * rowHeight + 4}" text-anchor="end">you</text>`,
+      );
     }
   }
   svg.innerHTML = shapes.join("");

@@ -111,7 +111,13 @@ async function goToNextRound(size) {
 
 // --- Room updates
 
-export function receive({ title, is_private: isPrivate, paused_by: pausedBy, now_ms: nowMs, round: news }) {
+export function receive({
+  title,
+  is_private: isPrivate,
+  paused_by: pausedBy,
+  now_ms: nowMs,
+  round: news,
+}) {
   state.isRefused = false;
   state.isPrivate = isPrivate;
   state.pausedBy = pausedBy;

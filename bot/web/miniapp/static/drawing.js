@@ -109,7 +109,9 @@ function headlineText(round) {
 export function drawDraft() {
   const known = bestMarks(state.round);
   state.draft.forEach((button, place) => drawSlot(place, button, known[button]));
-  [...$("keyboard").children].forEach((element, button) => drawButton(element, button, known[button]));
+  [...$("keyboard").children].forEach((element, button) =>
+    drawButton(element, button, known[button]),
+  );
   drawScore();
   highlightDraftRow();
   $("guess").textContent = guessLabel();
@@ -207,7 +209,8 @@ function drawBoard() {
   shown.forEach((row, index) => {
     row.element ??= roundRowElement(row);
     // A row moves only if it must, so that it keeps the focus.
-    if (board.children[index] !== row.element) board.insertBefore(row.element, board.children[index] ?? null);
+    if (board.children[index] !== row.element)
+      board.insertBefore(row.element, board.children[index] ?? null);
     row.element.classList.toggle("pinned", row === latestMarked && !round.secret);
     drawRowMarks(row);
   });
@@ -243,7 +246,8 @@ function drawDailyBoard() {
   const board = $("board");
   oldestFirst(round.rows).forEach((row, index) => {
     row.element ??= dailyRowElement(row);
-    if (board.children[index] !== row.element) board.insertBefore(row.element, board.children[index]);
+    if (board.children[index] !== row.element)
+      board.insertBefore(row.element, board.children[index]);
   });
   const blanks = [...board.querySelectorAll(".blank")];
   const blankCount = Math.max(0, round.max_guesses - round.rows.length - 1);

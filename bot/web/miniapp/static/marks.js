@@ -19,7 +19,9 @@ export function rulesElements({ worth, keyboard, isDaily, max_guesses: guesses }
     full: worthText(worth[0], worth),
     step: worthText(worth[0] - worth[1], worth),
   };
-  const examples = MARKS.map(mark => create("p", "example", create("i", mark), text(`rule_${mark}`)));
+  const examples = MARKS.map(mark =>
+    create("p", "example", create("i", mark), text(`rule_${mark}`)),
+  );
   const paragraph = name => create("p", "", text(name, values));
   if (isDaily) return [paragraph("daily_rules"), ...examples, ...DAILY_TIPS.map(paragraph)];
   return [paragraph("rules"), paragraph("marks_rule"), ...examples, ...ROUND_TIPS.map(paragraph)];
@@ -27,6 +29,8 @@ export function rulesElements({ worth, keyboard, isDaily, max_guesses: guesses }
 
 /** Say each emoji of a guess with its mark, and then the score. */
 export function describeRow({ keyboard, worth }, { guess, marks, points }) {
-  const places = guess.map((button, place) => text(`marked_${marks[place]}`, { emoji: keyboard[button][1] }));
+  const places = guess.map((button, place) =>
+    text(`marked_${marks[place]}`, { emoji: keyboard[button][1] }),
+  );
   return [...places, pointsText(points, worth)].join(". ");
 }

@@ -24,7 +24,13 @@ export function announceChanges() {
 
 function collectFacts(round) {
   const [best] = findStandings(round.rows);
-  return { round, best, marked: round.markedRows.at(-1), ruledOut: round.ruledOut, isOver: round.state === "over" };
+  return {
+    round,
+    best,
+    marked: round.markedRows.at(-1),
+    ruledOut: round.ruledOut,
+    isOver: round.state === "over",
+  };
 }
 
 function describeChanges(before, { round, best, marked, ruledOut }) {

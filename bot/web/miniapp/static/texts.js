@@ -55,4 +55,5 @@ export const percentOf = (points, worth) => Math.round(points / worth.length);
 export const pointsText = (points, worth) => `${percentOf(points, worth)}%`;
 
 /** What one emoji earns. A rounded value begins with ≈: six times 17% is not 100%. */
-export const worthText = (points, worth) => (points % worth.length ? "≈" : "") + pointsText(points, worth);
+export const worthText = (points, worth) =>
+  (points % worth.length ? "≈" : "") + pointsText(points, worth);
