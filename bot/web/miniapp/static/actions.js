@@ -1,11 +1,11 @@
 // Handles player input. Drafts are edited locally; only guesses and new rounds are sent.
 
 import { findStandings, isProbe } from "./codes.js";
-import { LETTERS, draw, drawClock, drawDraft, layOut, notify } from "./drawing.js";
+import { draw, drawClock, drawDraft, LETTERS, layOut, notify } from "./drawing.js";
 import { $ } from "./elements.js";
 import { shareResult } from "./ending.js";
 import { drawOtherRoomLink, otherRoomAddress } from "./local.js";
-import { Round, openRound, sendGuess } from "./room.js";
+import { openRound, Round, sendGuess } from "./room.js";
 import { announceChanges } from "./speech.js";
 import { enterRound, isClearable, isFull, saveDraft, scoredDraft, state } from "./state.js";
 import { closeByBackButton, vibrateForScore, vibrateForTap } from "./telegram.js";

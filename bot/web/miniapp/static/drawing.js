@@ -108,10 +108,12 @@ function headlineText(round) {
 /** Draw what changes with each tap. */
 export function drawDraft() {
   const known = bestMarks(state.round);
-  state.draft.forEach((button, place) => drawSlot(place, button, known[button]));
-  [...$("keyboard").children].forEach((element, button) =>
-    drawButton(element, button, known[button]),
-  );
+  state.draft.forEach((button, place) => {
+    drawSlot(place, button, known[button]);
+  });
+  [...$("keyboard").children].forEach((element, button) => {
+    drawButton(element, button, known[button]);
+  });
   drawScore();
   highlightDraftRow();
   $("guess").textContent = guessLabel();
