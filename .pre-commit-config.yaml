@@ -1,5 +1,5 @@
 # The quick checks of `make check`, before a commit: `.venv/bin/pre-commit install` turns them on.
-# Every hook is the program in .venv, so nothing is downloaded and versions are the lock file's.
+# Every hook is the program in .venv, so versions are the lock files'. Only Biome is downloaded, once.
 minimum_pre_commit_version: "4.0"
 
 repos:
@@ -16,6 +16,13 @@ repos:
         language: system
         entry: .venv/bin/ruff format --check --force-exclude
         types_or: [python, pyi]
+
+      - id: biome
+        name: JavaScript
+        language: system
+        entry: .venv/bin/python -m testbed.servers.biome check --error-on-warnings
+        types: [javascript]
+        pass_filenames: false
 
       - id: mypy
         name: types

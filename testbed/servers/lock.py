@@ -7,7 +7,7 @@ import rattler
 from bot.runtime.conda_installer import CHANNEL, LOCKED_PLATFORM
 from bot.runtime.programs import CondaPackage
 from bot.runtime.valkey import VALKEY
-from testbed.servers.tools import POSTGRES, REDIS_7
+from testbed.servers.tools import BIOME, POSTGRES, REDIS_7
 
 
 def _write_lock(package: CondaPackage) -> None:
@@ -38,5 +38,5 @@ def _make_virtual_package(name: str, version: str) -> rattler.GenericVirtualPack
 
 
 if __name__ == "__main__":
-    for package in (VALKEY, POSTGRES, REDIS_7):
+    for package in (VALKEY, POSTGRES, REDIS_7, BIOME):
         _write_lock(package)

@@ -1,0 +1,17 @@
+"""Runs Biome, which checks and formats our JavaScript. The first run downloads it.
+
+usage: ``python -m testbed.servers.biome check [--write]``
+"""
+
+import os
+import sys
+
+from bot.runtime.programs import InstallError
+from testbed.servers.tools import BIOME
+
+if __name__ == "__main__":
+    try:
+        biome = BIOME.install() / "biome"
+    except InstallError as error:
+        sys.exit(f"codemojex: {error}")
+    os.execv(biome, [biome, *sys.argv[1:]])  # noqa: S606 - our own pinned program
