@@ -65,9 +65,9 @@ export function listed(rows) {
   return all.filter((row, index) => row.isMine || row.marks || index >= all.length - LISTED);
 }
 
-/** Whether codes and nonce give the seal that was published when the round opened. */
-export async function isSealRight(codes, nonce, commitment) {
-  const text = new TextEncoder().encode([...codes, nonce].join("\x1e"));
+/** Whether the emoji IDs and the nonce give the seal that was published when the round opened. */
+export async function isSealRight(emojiIds, nonce, commitment) {
+  const text = new TextEncoder().encode([...emojiIds, nonce].join("\x1e"));
   const hash = new Uint8Array(await crypto.subtle.digest("SHA-256", text));
   const hex = Array.from(hash, byte => byte.toString(16).padStart(2, "0")).join("");
   return hex === commitment;
