@@ -66,9 +66,9 @@ export function listed(rows) {
 }
 
 /** Whether the emoji IDs and the nonce give the seal that was published when the round opened. */
-export async function isSealRight(emojiIds, nonce, commitment) {
+export async function isSealRight(emojiIds, nonce, seal) {
   const text = new TextEncoder().encode([...emojiIds, nonce].join("\x1e"));
   const hash = new Uint8Array(await crypto.subtle.digest("SHA-256", text));
   const hex = Array.from(hash, byte => byte.toString(16).padStart(2, "0")).join("");
-  return hex === commitment;
+  return hex === seal;
 }

@@ -28,7 +28,7 @@ export function notify(sentence) {
 
 /** Build what stays the same for a whole round. */
 export function layOut() {
-  const { worth, keyboard, isDaily, commitment } = state.round;
+  const { worth, keyboard, isDaily, seal } = state.round;
   const { style } = document.documentElement;
   style.setProperty("--places", worth.length);
   style.setProperty("--columns", Math.min(8, keyboard.length / 2));
@@ -39,7 +39,7 @@ export function layOut() {
   layOutStage(state.round);
   $("legend").replaceChildren(...legendElements());
   $("rules").replaceChildren(...rulesElements(state.round));
-  $("seal").lastChild.textContent = commitment;
+  $("seal").lastChild.textContent = seal;
   $("slots").replaceChildren(...worth.map(() => create("button", "")), create("output", ""));
   $("keyboard").replaceChildren(...keyboard.map(buttonElement));
 }
