@@ -131,7 +131,9 @@ class _Version:
         winners = await open_rounds(self._telegram, self._database, 2 * _CHATS)
         await self._guess_together(winners * 8, Player.type_guess)
         async with self._measure_cpu("a round's end"):
-            await self._guess_one_by_one(winners, lambda each: each.type_codes(each.round.secret))
+            await self._guess_one_by_one(
+                winners, lambda each: each.type_emoji_ids(each.round.secret)
+            )
 
     async def flood(self) -> None:
         async with self._measure_cpu("a guess in a flood"):

@@ -80,7 +80,7 @@ class _Run:
     async def crack_codes(self, winners: Sequence[Player]) -> None:
         self._guesses += len(winners)
         for winner in winners:
-            await winner.type_codes(winner.round.secret)
+            await winner.type_emoji_ids(winner.round.secret)
         await self._wait_until_idle()
 
     async def measure_sizes(self) -> None:

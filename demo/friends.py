@@ -12,7 +12,7 @@ from bot.telegram.buttons import callback_data
 from bot.telegram.buttons.callback_data import Action, AddEmoji, EraseEmoji, SubmitGuess
 from bot.terminal.friends import CasualPlayer
 from demo.chat import list_visible
-from engine.game.clues import Codes, mark_last
+from engine.game.clues import EmojiIds, mark_last
 from engine.game.model import ChatLocation, Room, Round
 from engine.service.core.context import Services
 from engine.service.core.directory import read_open_round, read_room_at
@@ -43,7 +43,7 @@ async def read_toast(press: Press) -> str:
     return press.answer.result() if press.answer.done() else ""
 
 
-def _misplace(secret: Codes) -> Codes:
+def _misplace(secret: EmojiIds) -> EmojiIds:
     """Swap two of the emoji."""
     guess = list(secret)
     first, second = _rng.sample(range(len(secret)), 2)
@@ -62,7 +62,7 @@ class Friends:
         self._turns = itertools.cycle([*tappers, self._theo])
         self._visited_at = math.inf
         self._next_turn_at = math.inf
-        self._tried: deque[Codes] = deque(maxlen=100)
+        self._tried: deque[EmojiIds] = deque(maxlen=100)
 
     def notice_visitor(self) -> None:
         """Start the friends' clock. They don't play before the page is first opened."""
@@ -88,7 +88,7 @@ class Friends:
         else:
             await self._tap_guess(friend, room, round_, guess)
 
-    def _choose_guess(self, round_: Round) -> Codes:
+    def _choose_guess(self, round_: Round) -> EmojiIds:
         avoided = set(self._tried)
         if time.monotonic() < self._visited_at + _HEAD_START_S:
             avoided.add(round_.secret)
@@ -97,9 +97,11 @@ class Friends:
         # If only the code fits the clues, the friends put its emoji into a wrong order.
         return player.choose_guess(avoided) or _misplace(round_.secret)
 
-    async def _tap_guess(self, friend: User, room: Room, round_: Round, guess: Codes) -> None:
-        for code in guess:
-            tap = await self._press(friend, room, AddEmoji(round_.id, round_.keyboard.index(code)))
+    async def _tap_guess(self, friend: User, room: Room, round_: Round, guess: EmojiIds) -> None:
+        for emoji_id in guess:
+            tap = await self._press(
+                friend, room, AddEmoji(round_.id, round_.keyboard.index(emoji_id))
+            )
             await read_toast(tap)
         press = await self._press(friend, room, SubmitGuess(round_.id))
         toast = await read_toast(press)

@@ -75,11 +75,11 @@ class _TimedIntake(GuessIntake):
         super().__init__(services)
         self._flood = flood
 
-    async def submit_codes(
-        self, request: requests.Request, round_id: RoundId, codes: tuple[str, ...]
+    async def submit_emoji_ids(
+        self, request: requests.Request, round_id: RoundId, emoji_ids: tuple[str, ...]
     ) -> Outcome:
         self._flood.time_your_guess(request.request_id)
-        return await super().submit_codes(request, round_id, codes)
+        return await super().submit_emoji_ids(request, round_id, emoji_ids)
 
 
 def _add_policy(app: ASGIApp) -> ASGIApp:

@@ -1,6 +1,6 @@
 """Copies a game from SQLite to PostgreSQL, in one transaction."""
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from typing import Any, Final
 
@@ -38,8 +38,8 @@ class Target:
         async with source.reading() as sqlite:
             for table in metadata.sorted_tables:
                 rows = await sqlite.execute(sa.select(table))
-                for batch in rows.mappings().partitions(_BATCH_SIZE):
-                    cleaned = [_remove_nuls(row) for row in batch]
+                for batch in rows.partitions(_BATCH_SIZE):
+                    cleaned = [_clean_row(table, row) for row in batch]
                     await insert_together(self._sql, NewRows(table, cleaned))
                     report(len(batch))
                 # Without statistics, PostgreSQL may scan a whole table to check a foreign key.
@@ -68,10 +68,10 @@ async def count_rows(sql: Connection) -> dict[str, int]:
     return counts
 
 
-def _remove_nuls(row: sa.RowMapping) -> dict[str, Any]:
-    """Remove NUL characters from a row's texts. SQLite accepts them, but PostgreSQL doesn't."""
-    values = dict(row)
-    for name, value in values.items():
+def _clean_row(table: sa.Table, row: Sequence[Any]) -> dict[str, Any]:
+    """Return a row's values by column key, without the NUL characters that PostgreSQL refuses."""
+    values = dict(zip(table.c.keys(), row, strict=True))
+    for key, value in values.items():
         if isinstance(value, str):
-            values[name] = value.replace("\0", "")
+            values[key] = value.replace("\0", "")
     return values

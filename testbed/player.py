@@ -53,14 +53,14 @@ class Player:
     chat: Chat
     round: KnownRound
 
-    def draw_wrong_codes(self) -> tuple[str, ...]:
+    def draw_wrong_emoji_ids(self) -> tuple[str, ...]:
         return draw_wrong_guess(self.round.keyboard, self.round.secret)
 
-    async def type_codes(self, codes: tuple[str, ...]) -> None:
-        await self.chat.send(self.user, "".join(self.round.theme.emoji_of(codes)))
+    async def type_emoji_ids(self, emoji_ids: tuple[str, ...]) -> None:
+        await self.chat.send(self.user, "".join(self.round.theme.emoji_of(emoji_ids)))
 
     async def type_guess(self) -> None:
-        await self.type_codes(self.draw_wrong_codes())
+        await self.type_emoji_ids(self.draw_wrong_emoji_ids())
 
     async def tap_guess(self) -> None:
         """Press the buttons for a guess, and wait for each toast."""
@@ -71,7 +71,7 @@ class Player:
 
     def _draw_presses(self) -> list[str]:
         """Return the callback data of the presses for a wrong guess."""
-        buttons = [self.round.keyboard.index(code) for code in self.draw_wrong_codes()]
+        buttons = [self.round.keyboard.index(emoji_id) for emoji_id in self.draw_wrong_emoji_ids()]
         digits = self.round.id.removeprefix(ROUND)
         taps = [f"t{digits}:{button}" for button in buttons]
         return [*taps, f"g{digits}"]

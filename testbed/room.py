@@ -101,10 +101,10 @@ class Room:
     async def wrong(self, number: int = 0) -> str:
         """A wrong guess, different for each number."""
         round_ = await self.round()
-        absent = [code for code in round_.keyboard if code not in round_.secret]
-        codes = [*absent, *round_.secret[1:]]
-        shift = number % len(codes)
-        rotated = codes[shift:] + codes[:shift]
+        absent = [emoji_id for emoji_id in round_.keyboard if emoji_id not in round_.secret]
+        emoji_ids = [*absent, *round_.secret[1:]]
+        shift = number % len(emoji_ids)
+        rotated = emoji_ids[shift:] + emoji_ids[:shift]
         return "".join(round_.theme.emoji_of(rotated[: round_.size.places]))
 
     async def board(self) -> Board:

@@ -240,7 +240,7 @@ def _build_sample_boards() -> tuple[Board, Board]:
         latest=(),
         guesses=0,
     )
-    codes = drawn.secret[::-1]
-    points = rules.count_points(drawn.secret, codes)
-    guess = ScoredGuess(theme.emoji_of(codes), points, "Test", PlayerId(PLAYER + _INVALID_ID))
+    emoji_ids = drawn.secret[::-1]
+    points = rules.count_points(drawn.secret, emoji_ids)
+    guess = ScoredGuess(theme.emoji_of(emoji_ids), points, "Test", PlayerId(PLAYER + _INVALID_ID))
     return board, replace(board, best=guess, latest=(guess,), guesses=1)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from bot.terminal.session import ChatSession
-from engine.game.clues import Clues, Codes, mark_last
+from engine.game.clues import Clues, EmojiIds, mark_last
 from engine.game.model import Round
 from engine.game.rules import Mark
 
@@ -38,7 +38,7 @@ class SimulatedPlayer:
         seen = await self.session.best_guesses(round_)
         if not seen:
             return
-        avoided = {guess.codes for guess in seen}
+        avoided = {guess.emoji_ids for guess in seen}
         if not self._may_win(round_):
             avoided.add(round_.secret)
         marks = mark_last(round_.clues, round_.secret)
@@ -57,13 +57,13 @@ class SimulatedPlayer:
 class CasualPlayer:
     """Chooses a guess from what the board shows. ``marks`` belong to the last marked guess."""
 
-    keyboard: Codes
+    keyboard: EmojiIds
     places: int
     clues: Clues
     marks: tuple[Mark, ...]
     rng: random.Random
 
-    def choose_guess(self, avoided: Collection[Codes]) -> Codes | None:
+    def choose_guess(self, avoided: Collection[EmojiIds]) -> EmojiIds | None:
         """Vary the best guess until it is marked, then start from the marks.
 
         Return None if no new guess comes to mind.
@@ -78,32 +78,32 @@ class CasualPlayer:
                     return guess
         return None
 
-    def _vary_best(self) -> Codes:
+    def _vary_best(self) -> EmojiIds:
         """Change one emoji of the best guess, or swap two."""
         guess = list(self.clues.best)
         place = self.rng.randrange(self.places)
-        code = self.rng.choice(self.keyboard)
-        if code in guess:
-            guess[guess.index(code)] = guess[place]
-        guess[place] = code
+        emoji_id = self.rng.choice(self.keyboard)
+        if emoji_id in guess:
+            guess[guess.index(emoji_id)] = guess[place]
+        guess[place] = emoji_id
         return tuple(guess)
 
-    def _follow_marks(self) -> Codes:
+    def _follow_marks(self) -> EmojiIds:
         """Keep the greens, and shuffle the yellows among emoji that may still be in the code."""
         greens = {}
         present = set()
-        for place, code in enumerate(self.clues.last_marked):
+        for place, emoji_id in enumerate(self.clues.last_marked):
             if self.marks[place] is Mark.IN_PLACE:
-                greens[place] = code
+                greens[place] = emoji_id
             if self.marks[place] is not Mark.ABSENT:
-                present.add(code)
+                present.add(emoji_id)
         yellows = sorted(present - set(greens.values()))
         unknown = sorted(set(self.keyboard) - present - self.clues.ruled_out)
         loose = yellows + self.rng.sample(unknown, self.places - len(present))
         self.rng.shuffle(loose)
         return tuple(greens.get(place) or loose.pop() for place in range(self.places))
 
-    def _obeys_clues(self, guess: Codes) -> bool:
+    def _obeys_clues(self, guess: EmojiIds) -> bool:
         """Whether the board would look the same if ``guess`` were the code, scores aside."""
         if not self.clues.ruled_out.isdisjoint(guess):
             return False

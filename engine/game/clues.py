@@ -9,7 +9,7 @@ from engine.game.rules import FULL_PLACE, STEP, Mark, count_points, is_probe, ma
 MISSES_FOR_MARKS: Final = 3
 """The best guess gets marks when this many guesses in a row fail to beat it."""
 
-Codes = tuple[str, ...]
+EmojiIds = tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,18 +20,18 @@ class Clues:
     ``misses`` counts the guesses that failed to beat it. ``marked`` has the oldest guess first.
     """
 
-    best: Codes = ()
+    best: EmojiIds = ()
     misses: int = 0
-    marked: tuple[Codes, ...] = ()
+    marked: tuple[EmojiIds, ...] = ()
     ruled_out: frozenset[str] = frozenset()
 
     @property
-    def last_marked(self) -> Codes:
+    def last_marked(self) -> EmojiIds:
         """The marked guess that the board shows. It is empty before the first marks."""
         return self.marked[-1] if self.marked else ()
 
 
-def add_guess(clues: Clues, secret: Codes, guess: Codes) -> Clues:
+def add_guess(clues: Clues, secret: EmojiIds, guess: EmojiIds) -> Clues:
     """Return the clues after a guess that nobody has tried before. Call it in scoring order."""
     points = count_points(secret, guess)
     if points == 0:
@@ -49,7 +49,7 @@ def add_guess(clues: Clues, secret: Codes, guess: Codes) -> Clues:
     return _rule_out(clues, set(clues.best) - set(secret))
 
 
-def mark_last(clues: Clues, secret: Codes) -> tuple[Mark, ...]:
+def mark_last(clues: Clues, secret: EmojiIds) -> tuple[Mark, ...]:
     """Return the marks of the last marked guess, or none."""
     return mark_places(secret, clues.last_marked) if clues.marked else ()
 
@@ -64,5 +64,5 @@ def find_absent_at_zero(guess: Sequence[str]) -> set[str]:
     return set(guess[1:-1])
 
 
-def _rule_out(clues: Clues, codes: Iterable[str]) -> Clues:
-    return replace(clues, ruled_out=clues.ruled_out.union(codes))
+def _rule_out(clues: Clues, emoji_ids: Iterable[str]) -> Clues:
+    return replace(clues, ruled_out=clues.ruled_out.union(emoji_ids))

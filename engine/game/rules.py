@@ -62,9 +62,9 @@ def count_points(secret: Sequence[str], guess: Sequence[str]) -> int:
     An emoji earns 100 in its place, 20 less for each place away, and 0 if it is not in the code.
     """
     points = 0
-    for place, code in enumerate(guess):
-        if code in secret:
-            points += FULL_PLACE - STEP * abs(place - secret.index(code))
+    for place, emoji_id in enumerate(guess):
+        if emoji_id in secret:
+            points += FULL_PLACE - STEP * abs(place - secret.index(emoji_id))
     return points
 
 
@@ -125,7 +125,7 @@ class Draw:
 
 
 def draw(theme: Theme, size: Size, rng: random.Random) -> Draw:
-    keyboard = tuple(rng.sample(theme.codes, size.emoji))
+    keyboard = tuple(rng.sample(theme.emoji_ids, size.emoji))
     secret = tuple(rng.sample(keyboard, size.places))
     return Draw(theme, keyboard, secret, f"{rng.getrandbits(128):032x}")
 

@@ -59,8 +59,8 @@ def read_secret(home: Path, size: str) -> tuple[str, ...]:
     (file,) = home.glob("*/.data/telegram/codemojex.sqlite")
     with closing(sqlite3.connect(file)) as database:
         rounds = database.execute("SELECT theme, secret FROM rounds WHERE size = ?", [size])
-        theme, codes = rounds.fetchone()
-    return THEMES[theme].emoji_of(codes.split())
+        theme, emoji_ids = rounds.fetchone()
+    return THEMES[theme].emoji_of(emoji_ids.split())
 
 
 def read_errors(capfd: pytest.CaptureFixture[str]) -> str:

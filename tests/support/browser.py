@@ -49,7 +49,7 @@ def fill_screens(play: Callable[[Settings, str, asyncio.Event], Coroutine[Any, A
 def make_daily_guesses(daily: Round) -> list[tuple[str, ...]]:
     """Three guesses in emoji that get closer to a code of five places, with all kinds of marks."""
     first, second, _, fourth, fifth = daily.secret
-    absent = [code for code in daily.keyboard if code not in daily.secret]
+    absent = [emoji_id for emoji_id in daily.keyboard if emoji_id not in daily.secret]
     guesses = [
         (fourth, absent[0], absent[1], absent[2], fifth),
         (absent[3], fourth, first, second, fifth),

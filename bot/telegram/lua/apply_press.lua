@@ -1,18 +1,18 @@
 -- Edits a draft, at most once per press. Returns the fields of PressState.
-local draft_key = KEYS[1] -- JSON: [IDs of the latest presses, is_sent, codes]
+local draft_key = KEYS[1] -- JSON: [IDs of the latest presses, is_sent, emoji IDs]
 local missed_score_key = KEYS[2]
 local newest_board_key = KEYS[3]
 local index_key = KEYS[4]
 local press = ARGV[1]
 local edit = ARGV[2]
-local code = ARGV[3]
+local emoji_id = ARGV[3]
 local places = tonumber(ARGV[4])
 local MAX_PRESSES = 100 -- Telegram redelivers up to one poll, which has 100 updates
 local MAX_INDEXED_DRAFTS = 100
 local TTL_S = 3600
 
 local saved = redis.call('GET', draft_key) or '[[], false, []]'
-local presses, is_sent, codes = unpack(cjson.decode(saved))
+local presses, is_sent, emoji_ids = unpack(cjson.decode(saved))
 
 local function is_known_press()
   for _, known in ipairs(presses) do
@@ -23,11 +23,11 @@ end
 
 local function apply_edit()
   if edit == 'add' then
-    if is_sent then codes = {} end
-    if code ~= '' and #codes < places then table.insert(codes, code) end
+    if is_sent then emoji_ids = {} end
+    if emoji_id ~= '' and #emoji_ids < places then table.insert(emoji_ids, emoji_id) end
     is_sent = false
   elseif edit == 'erase' then
-    table.remove(codes)
+    table.remove(emoji_ids)
     is_sent = false
   elseif edit == 'mark_sent' then
     is_sent = true
@@ -44,7 +44,7 @@ local function save_with_press()
   redis.call('EXPIRE', index_key, TTL_S)
   table.insert(presses, press)
   if #presses > MAX_PRESSES then table.remove(presses, 1) end
-  redis.call('SET', draft_key, cjson.encode({ presses, is_sent, codes }), 'EX', TTL_S)
+  redis.call('SET', draft_key, cjson.encode({ presses, is_sent, emoji_ids }), 'EX', TTL_S)
 end
 
 local is_duplicate = is_known_press()
@@ -53,7 +53,7 @@ if edit ~= 'none' and not is_duplicate then
   save_with_press()
 end
 return {
-  table.concat(codes, ' '),
+  table.concat(emoji_ids, ' '),
   is_sent,
   is_duplicate,
   redis.call('EXISTS', missed_score_key),

@@ -77,8 +77,8 @@ async def by_button(scene: Scene, action: Action) -> str:
     if action != "guess":
         return await scene.press(RunCommand(None, action))
     round_ = await read_round(scene.bot, scene.chat)
-    for code in round_.secret:
-        await scene.press(AddEmoji(round_.id, round_.keyboard.index(code)))
+    for emoji_id in round_.secret:
+        await scene.press(AddEmoji(round_.id, round_.keyboard.index(emoji_id)))
     return await scene.press(SubmitGuess(round_.id))
 
 

@@ -8,7 +8,7 @@ from statistics import median
 import pytest
 
 from bot.terminal.friends import CasualPlayer
-from engine.game.clues import Clues, Codes, add_guess, mark_last
+from engine.game.clues import Clues, EmojiIds, add_guess, mark_last
 from engine.game.rules import SIZES, Draw, Size, draw
 from engine.game.themes import THEMES
 
@@ -64,9 +64,9 @@ def test_no_emoji_of_the_code_is_ever_ruled_out(size: Size) -> None:
     """Try each emoji of the code in each place among absent ones, and then random rounds."""
     rng = random.Random(1)
     drawn = draw(THEMES["fruits"], size, rng)
-    absent = [code for code in drawn.keyboard if code not in drawn.secret]
-    for code in drawn.secret:
-        for guess in permutations([code, *absent[: size.places - 1]]):
+    absent = [emoji_id for emoji_id in drawn.keyboard if emoji_id not in drawn.secret]
+    for emoji_id in drawn.secret:
+        for guess in permutations([emoji_id, *absent[: size.places - 1]]):
             assert add_guess(Clues(), drawn.secret, guess).ruled_out <= set(absent)
     for _ in range(200):
         clues = Clues()
@@ -76,10 +76,10 @@ def test_no_emoji_of_the_code_is_ever_ruled_out(size: Size) -> None:
         assert clues.ruled_out <= set(absent)
 
 
-def guess_casually(drawn: Draw, rng: random.Random) -> Iterator[Codes]:
+def guess_casually(drawn: Draw, rng: random.Random) -> Iterator[EmojiIds]:
     """Yield the guesses of players who do no arithmetic, up to the right one."""
     clues = Clues()
-    tried: set[Codes] = set()
+    tried: set[EmojiIds] = set()
     while drawn.secret not in tried:
         marks = mark_last(clues, drawn.secret)
         player = CasualPlayer(drawn.keyboard, len(drawn.secret), clues, marks, rng)

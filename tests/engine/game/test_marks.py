@@ -23,9 +23,9 @@ def play_casually(keyboard: tuple[str, ...], secret: tuple[str, ...], rng: rando
     tried = {guess}  # a repeated guess is free
     while guess != secret:
         row = dict(zip(guess, mark_places(secret, guess), strict=True))
-        usable = [code for code in usable if row.get(code) is not Mark.ABSENT]
-        kept = [code for code in guess if row[code] is not Mark.ABSENT]
-        others = [code for code in usable if code not in kept]
+        usable = [emoji_id for emoji_id in usable if row.get(emoji_id) is not Mark.ABSENT]
+        kept = [emoji_id for emoji_id in guess if row[emoji_id] is not Mark.ABSENT]
+        others = [emoji_id for emoji_id in usable if emoji_id not in kept]
         chosen = kept + rng.sample(others, DAILY.places - len(kept))
         guess = rng.choice(list_orders(chosen, row))
         tried.add(guess)
@@ -35,9 +35,13 @@ def play_casually(keyboard: tuple[str, ...], secret: tuple[str, ...], rng: rando
 def list_orders(chosen: list[str], row: dict[str, Mark]) -> list[tuple[str, ...]]:
     """List the orders that keep the green places of a row, and change all others."""
     orders: list[tuple[str, ...]] = [()]
-    movable = [code for code in chosen if row.get(code) is not Mark.IN_PLACE]
+    movable = [emoji_id for emoji_id in chosen if row.get(emoji_id) is not Mark.IN_PLACE]
     for old, mark in row.items():
-        fitting = [old] if mark is Mark.IN_PLACE else [code for code in movable if code != old]
+        fitting = (
+            [old]
+            if mark is Mark.IN_PLACE
+            else [emoji_id for emoji_id in movable if emoji_id != old]
+        )
         orders = [(*order, new) for order, new in product(orders, fitting) if new not in order]
     return orders
 

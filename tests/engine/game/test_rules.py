@@ -46,9 +46,9 @@ def test_percents_are_rounded_half_up() -> None:
     assert percent(10, 4) == 3
 
 
-def test_the_seal_is_the_hash_of_the_codes_and_the_nonce() -> None:
-    codes = ("0000", "0100", "0200", "0300", "0400", "0500")
-    seal = compute_commitment(codes, "00112233445566778899aabbccddeeff")
+def test_the_seal_is_the_hash_of_the_emoji_ids_and_the_nonce() -> None:
+    emoji_ids = ("0000", "0100", "0200", "0300", "0400", "0500")
+    seal = compute_commitment(emoji_ids, "00112233445566778899aabbccddeeff")
     assert seal == "318ee9fd7bc2b9718a444df37750001ba96a69c2b25fb412c6061ccc4baa5f04"
 
 

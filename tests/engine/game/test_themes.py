@@ -28,6 +28,6 @@ def test_theme_emoji_are_portable_and_unambiguous(theme: Theme) -> None:
     assert len(set(theme.emoji)) == len(theme.emoji)
 
 
-def test_emoji_codes_never_change() -> None:
+def test_emoji_ids_never_change() -> None:
     fruits = THEMES["fruits"]
     assert fruits.emoji_of(("0000", "0b00", "1700")) == ("🍎", "🥝", "🌰")

@@ -22,7 +22,7 @@ class _Round:
     """The secret code, as the Mini App sends it and as the chat shows it."""
 
     id: str
-    codes: list[str]
+    emoji_ids: list[str]
     emoji: list[str]
 
     @property
@@ -45,8 +45,8 @@ async def _read_round(stage: Stage, chat: Chat) -> _Round:
     tables = await stage.read_tables("rounds")
     row = max(tables["rounds"], key=lambda row: row["id"])
     labels = dict(zip(row["keyboard"].split(), list_keys(live_boards(chat)[-1]), strict=True))
-    codes = row["secret"].split()
-    return _Round(row["id"], codes, [labels[code] for code in codes])
+    emoji_ids = row["secret"].split()
+    return _Round(row["id"], emoji_ids, [labels[emoji_id] for emoji_id in emoji_ids])
 
 
 async def _prepare_round(stage: Stage, chat: Chat, topic: int = 0) -> _Round:
@@ -92,8 +92,8 @@ async def mini_app_round(stage: Stage) -> None:
     round_ = await _prepare_round(stage, group)
     start = live_boards(group)[-1].keyboard[-1][-1]["url"].partition("?startapp=")[2]
     await stage.step(_launch_mini_app(stage, ben, start))
-    await stage.step(_post(stage, "guess", round=round_.id, guess=round_.codes[::-1]))
-    await stage.step(_post(stage, "guess", round=round_.id, guess=round_.codes))
+    await stage.step(_post(stage, "guess", round=round_.id, guess=round_.emoji_ids[::-1]))
+    await stage.step(_post(stage, "guess", round=round_.id, guess=round_.emoji_ids))
     await stage.step(_post(stage, "round", size=None))
 
 

@@ -83,7 +83,9 @@ async def test_updates_that_would_add_work_are_dropped_and_counted(
 async def test_accepted_guess_is_marked_as_sent(redis: Redis, playing: Room) -> None:
     drafts = Drafts(redis)
     round_id = (await playing.round()).id
-    await drafts.apply(Press(1, "tap"), playing.location, round_id, Edit.ADD, code="a", places=1)
+    await drafts.apply(
+        Press(1, "tap"), playing.location, round_id, Edit.ADD, emoji_id="a", places=1
+    )
     async with limit_memory(redis):
         state = await drafts.apply(Press(1, "guess"), playing.location, round_id, Edit.MARK_SENT)
     assert state.is_sent

@@ -21,7 +21,7 @@ from testbed.waiting import wait_until
 async def secret_buttons(room: Room) -> list[int]:
     """Return the round's secret code as button indexes."""
     round_ = await room.round()
-    return [round_.keyboard.index(code) for code in round_.secret]
+    return [round_.keyboard.index(emoji_id) for emoji_id in round_.secret]
 
 
 async def secret_emoji(room: Room) -> list[str]:
@@ -39,8 +39,8 @@ async def post_buttons(room: Room, buttons: Sequence[int], account: Account = BE
     async def is_scored() -> bool:
         return (await room.round()).guess_count > round_.guess_count
 
-    codes = [round_.keyboard[button] for button in buttons]
-    await room.post("".join(round_.theme.emoji_of(codes)), account)
+    emoji_ids = [round_.keyboard[button] for button in buttons]
+    await room.post("".join(round_.theme.emoji_of(emoji_ids)), account)
     await wait_until(is_scored, "the guess is scored")
 
 
@@ -74,14 +74,14 @@ async def add_many_guesses(room: Room) -> None:
     round_ = await room.round()
     async with room.services.database.transaction() as sql:
         ben = await players.save(sql, BEN, room.services.ids.mint)
-        codes = round_.secret[::-1]
-        points = count_points(round_.secret, codes)
+        emoji_ids = round_.secret[::-1]
+        points = count_points(round_.secret, emoji_ids)
         records = [
             guesses.GuessRecord(
                 JobId(f"JOB{n:011}"),
                 round_.id,
                 ben,
-                codes,
+                emoji_ids,
                 points,
                 n,
                 is_counted=True,

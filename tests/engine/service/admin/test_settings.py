@@ -39,7 +39,7 @@ async def tap_guess(room: Room, account: Account) -> Outcome | Reason:
     round_ = await room.round()
     intake = GuessIntake(room.services)
     outcome = await or_refusal(
-        intake.submit_codes(room.press(account), round_.id, round_.secret[::-1])
+        intake.submit_emoji_ids(room.press(account), round_.id, round_.secret[::-1])
     )
     return outcome.reason if isinstance(outcome, Refusal) else outcome
 

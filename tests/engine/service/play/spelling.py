@@ -7,7 +7,7 @@ from testbed.room import ANA, Room, score_all
 async def spell(room: Room, letters: str) -> tuple[str, ...]:
     """Turn letters into emoji. The code is ``abcd``, and ``efgh`` are absent."""
     round_ = await room.round()
-    absent = [code for code in round_.keyboard if code not in round_.secret]
+    absent = [emoji_id for emoji_id in round_.keyboard if emoji_id not in round_.secret]
     emoji = dict(zip("abcdefgh", round_.theme.emoji_of([*round_.secret, *absent]), strict=True))
     return tuple(emoji[letter] for letter in letters)
 

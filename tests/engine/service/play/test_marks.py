@@ -70,9 +70,9 @@ async def test_marked_guess_stays_visible_below_many_better_ones(
         view = (await read_room_view(room.services, round_.room)).round
         assert view is not None
         (listed,) = view.marked
-        assert round_.theme.emoji_of(listed.codes) == marked
+        assert round_.theme.emoji_of(listed.emoji_ids) == marked
         assert listed.marks == (Mark.ABSENT, Mark.ABSENT, Mark.ABSENT, Mark.ELSEWHERE)
-        assert view.ruled_out == listed.codes[:3]
+        assert view.ruled_out == listed.emoji_ids[:3]
         assert not any(guess.marks for guess in view.guesses)
 
 

@@ -80,7 +80,7 @@ async def test_guess_tapped_behind_a_flood_of_updates_is_backlogged(
     chat = group_of_chat(room.location.chat_ref)
     await services.updates.of(chat).drain(chat)
     round_ = await room.round()
-    await GuessIntake(services).submit_codes(press, round_.id, round_.secret)
+    await GuessIntake(services).submit_emoji_ids(press, round_.id, round_.secret)
     await score_all(services)
     assert count_timed(services, "60.0") == {"quiet": 0, "backlogged": 0}
     assert count_timed(services) == {"quiet": 0, "backlogged": 1}

@@ -17,8 +17,8 @@ from tests.support.services import claim
 async def submit(room: Room, request: Request, letters: str) -> None:
     """Enter a guess with buttons, in the chat or in the Mini App."""
     round_ = await room.round()
-    codes, _ = round_.theme.parse_leading_emoji("".join(await spell(room, letters)))
-    await GuessIntake(room.services).submit_codes(request, round_.id, tuple(codes))
+    emoji_ids, _ = round_.theme.parse_leading_emoji("".join(await spell(room, letters)))
+    await GuessIntake(room.services).submit_emoji_ids(request, round_.id, tuple(emoji_ids))
 
 
 async def test_each_typed_guess_gets_its_outcome_as_a_reply(room: Room) -> None:
