@@ -120,8 +120,8 @@ class Draw:
     nonce: str = field(repr=False)
 
     @property
-    def commitment(self) -> str:
-        return compute_commitment(self.secret, self.nonce)
+    def seal(self) -> str:
+        return compute_seal(self.secret, self.nonce)
 
 
 def draw(theme: Theme, size: Size, rng: random.Random) -> Draw:
@@ -130,6 +130,6 @@ def draw(theme: Theme, size: Size, rng: random.Random) -> Draw:
     return Draw(theme, keyboard, secret, f"{rng.getrandbits(128):032x}")
 
 
-def compute_commitment(secret: Sequence[str], nonce: str) -> str:
+def compute_seal(secret: Sequence[str], nonce: str) -> str:
     """Seal a secret: lower-case hex SHA-256 of its emoji's IDs and the nonce, joined by 0x1E."""
     return hashlib.sha256("\x1e".join((*secret, nonce)).encode()).hexdigest()

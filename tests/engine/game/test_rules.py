@@ -7,7 +7,7 @@ from engine.game.rules import (
     DAILY,
     SIZES,
     Size,
-    compute_commitment,
+    compute_seal,
     count_points,
     draw,
     find_size,
@@ -48,7 +48,7 @@ def test_percents_are_rounded_half_up() -> None:
 
 def test_the_seal_is_the_hash_of_the_emoji_ids_and_the_nonce() -> None:
     emoji_ids = ("0000", "0100", "0200", "0300", "0400", "0500")
-    seal = compute_commitment(emoji_ids, "00112233445566778899aabbccddeeff")
+    seal = compute_seal(emoji_ids, "00112233445566778899aabbccddeeff")
     assert seal == "318ee9fd7bc2b9718a444df37750001ba96a69c2b25fb412c6061ccc4baa5f04"
 
 
@@ -62,7 +62,7 @@ def test_secret_has_distinct_emoji_from_its_keyboard(size: Size) -> None:
     assert drawn.secret[0] not in repr(drawn).replace(str(drawn.keyboard), "")
     assert re.fullmatch("[0-9a-f]{32}", drawn.nonce)
     assert drawn.nonce not in repr(drawn)
-    assert drawn.commitment == compute_commitment(drawn.secret, drawn.nonce)
+    assert drawn.seal == compute_seal(drawn.secret, drawn.nonce)
 
 
 def test_after_a_crack_the_next_size_is_one_up() -> None:
