@@ -111,7 +111,7 @@ class Drill:
         for player in self._players:
             sent.update(player.answered)
         async with open_database(self._settings) as database, database.reading() as sql:
-            request_ids = await sql.execute(select(guesses.c.source))
+            request_ids = await sql.execute(select(guesses.c.request_id))
             assert Counter(request_ids.scalars()) == sent
 
 
