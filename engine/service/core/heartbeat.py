@@ -54,7 +54,7 @@ Their values are also the labels by which the metrics count the outcomes of upda
 
 
 @dataclass(slots=True)
-class Record:
+class HeartbeatRecord:
     """What a process reports. Times are by the queue's clock.
 
     Attributes:
@@ -102,7 +102,7 @@ class Heartbeat:
     """Writes the record of this process. ``list_events`` returns the events that happen now."""
 
     def __init__(self, redis: RedisClient, metrics: Metrics, roles: str) -> None:
-        self.record = Record(roles.split())
+        self.record = HeartbeatRecord(roles.split())
         self.list_events: Callable[[], list[ProcessEvent]] | None = None
         self._redis = redis
         self._metrics = metrics
@@ -144,7 +144,7 @@ class Heartbeat:
         self._add_rejections(now_ms)
         minutes = _REJECTION_MINUTES if record.rejections else 1
         expires_ms = max([now_ms + minutes * _MINUTE_MS, *record.events.values()])
-        text = json.dumps({name: getattr(record, name) for name in Record.__slots__})
+        text = json.dumps({name: getattr(record, name) for name in HeartbeatRecord.__slots__})
         key = redis_keys.heartbeat(node)
         ttl_ms = expires_ms - now_ms
         return bool(await write_even_if_full(self._redis, "SET", key, text, "PX", ttl_ms, *options))
@@ -218,7 +218,7 @@ class Processes:
     pending_at_telegram: int | None = None
     webhook_refusal: str | None = None
 
-    def add(self, record: Record, now_ms: int) -> None:
+    def add(self, record: HeartbeatRecord, now_ms: int) -> None:
         """Add a process's record. If it is over a minute old, only events and rejections count."""
         self.events |= {event for event, until_ms in record.events.items() if until_ms > now_ms}
         for counts in _keep_recent(record.rejections, now_ms).values():
@@ -241,16 +241,17 @@ def _keep_recent(by_minute: dict[str, dict[str, int]], now_ms: int) -> dict[str,
     return {minute: counts for minute, counts in by_minute.items() if int(minute) > expired}
 
 
-async def read_records(redis: RedisClient) -> list[Record]:
+async def read_records(redis: RedisClient) -> list[HeartbeatRecord]:
     """Read the records of all processes, including recently stopped ones."""
     texts: Any = await redis.mget([redis_keys.heartbeat(node) for node in range(ids.NODES)])
     return [_parse_record(text) for text in texts if text is not None]
 
 
-def _parse_record(text: bytes) -> Record:
+def _parse_record(text: bytes) -> HeartbeatRecord:
     """Parse a record's JSON, and ignore the fields that a newer version has added."""
     fields = json.loads(text)
-    return Record(**{name: fields[name] for name in Record.__slots__ if name in fields})
+    known = {name: fields[name] for name in HeartbeatRecord.__slots__ if name in fields}
+    return HeartbeatRecord(**known)
 
 
 async def read_processes(redis: RedisClient, now_ms: int | None = None) -> Processes:
