@@ -119,9 +119,8 @@ def _encode(view: RoomView) -> bytes:
 def _list_fields(view: Any) -> dict[str, Any]:
     """Return a dataclass's fields by name, or by ``alias`` where the page uses another name."""
     # ``dataclasses.asdict`` would copy each guess, which takes longer than reading it.
-    return {
-        each.metadata.get("alias", each.name): getattr(view, each.name) for each in fields(view)
-    }
+    aliases = {each.name: each.metadata.get("alias", each.name) for each in fields(view)}
+    return {alias: getattr(view, name) for name, alias in aliases.items()}
 
 
 class RoomFeed:
