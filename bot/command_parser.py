@@ -61,10 +61,8 @@ def _move_mention(text: str, bot_username: str) -> str:
     if "@" not in text or "/" not in text:
         return text
     command = find_command(text)
-    names = rf"{bot_username}|\w+bot"
-    if command and command.names_member:
-        names = bot_username
-    mention = re.compile(rf"@(?<!\w@)({names})\b{_AFTER_MENTION}", re.IGNORECASE)
+    other_bots = "" if command and command.names_member else r"|\w+bot"
+    mention = re.compile(rf"@(?<!\w@)({bot_username}{other_bots})\b{_AFTER_MENTION}", re.IGNORECASE)
     bots = [bot.lower() for bot in mention.findall(text)]
     if not bots:
         return text

@@ -14,4 +14,4 @@ if __name__ == "__main__":
         biome = BIOME.install() / "biome"
     except InstallError as error:
         sys.exit(f"codemojex: {error}")
-    os.execv(biome, [biome, *sys.argv[1:]])  # noqa: S606 - our own pinned program
+    os.execv(biome, [str(biome), *sys.argv[1:]])  # noqa: S606 - our own pinned program

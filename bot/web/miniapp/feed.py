@@ -12,8 +12,6 @@ from dataclasses import dataclass, field, fields, replace
 from typing import Any, Final
 from weakref import WeakValueDictionary
 
-import structlog
-
 from engine import redis_keys
 from engine.game.model import ListedGuess
 from engine.game.request_id import RequestId
@@ -21,7 +19,7 @@ from engine.ids import PlayerId, RoomId, RoundId
 from engine.lanes.server import reset_pools
 from engine.retries import is_set_within, log_outage
 from engine.service.core.context import Services
-from engine.service.core.errors import describe_error, is_bug, is_server_error
+from engine.service.core.errors import describe_error, is_server_error, log_error
 from engine.service.core.tasks import cancel_on_stop
 from engine.service.play.miniapp_views import RoomView, add_own_guesses, read_room_view
 
@@ -34,8 +32,6 @@ _STREAM_S: Final = 3600
 _SILENCE_S: Final = 6
 """A subscription that is silent this long is considered dead. Pings start halfway through."""
 _WAKE_BATCH_SIZE: Final = 25
-
-_log = structlog.get_logger(__name__)
 
 
 @dataclass(eq=False, slots=True)
@@ -255,10 +251,7 @@ class RoomFeed:
             try:
                 view = await read_room_view(self._services, room_id)
             except Exception as error:  # noqa: BLE001 - the readers wait for the next attempt
-                if is_bug(error):
-                    _log.exception("room_not_read", room=room_id)
-                else:
-                    log_outage("miniapp_unavailable", error=describe_error(error))
+                log_error(error, "room_not_read", "miniapp_unavailable")
                 room.changed.set()
                 await asyncio.sleep(_RETRY_S)
                 continue
