@@ -18,6 +18,14 @@ export const LETTERS = "abcdefghijklmnop"; // of the buttons, for players with a
 
 const emojiOf = button => state.round.keyboard[button][1];
 
+// The daily's rows share the height that these parts leave. It varies with font, language and screen.
+const fixedParts = [document.querySelector("header"), $("code-caption"), $("dock")];
+const fixedPartsObserver = new ResizeObserver(() => {
+  const taken = fixedParts.reduce((sum, part) => sum + part.offsetHeight, 0);
+  document.body.style.setProperty("--taken", `${taken}px`);
+});
+for (const part of fixedParts) fixedPartsObserver.observe(part, { box: "border-box" });
+
 /** Show a sentence for a moment. */
 export function notify(sentence) {
   $("notice").textContent = sentence;

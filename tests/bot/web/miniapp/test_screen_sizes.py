@@ -1,0 +1,104 @@
+"""Every screen of the Mini App fits every phone from 320x568 up."""
+
+from typing import Final
+
+import pytest
+from playwright.async_api import Browser, Page, expect
+
+from bot.web.miniapp.app import serve_local_miniapp
+from engine.game.rules import DAILY
+from testbed.browser import MiniAppPlayer
+from testbed.room import ANA, Room
+from tests.bot.web.miniapp.playing import (
+    add_past_dailies,
+    earn_marks,
+    link_to_telegram,
+    post_buttons,
+    secret_buttons,
+)
+
+pytestmark = [pytest.mark.slow, pytest.mark.parametrize("locale", ["en", "ar"])]
+
+_SCREENS: Final = (
+    *((320, height) for height in (568, 581, 601, 640)),
+    *((360, height) for height in (568, 580, 581, 600, 601, 640, 740)),
+    *((390, height) for height in (601, 664, 700, 750, 844)),
+    (430, 740),
+    (430, 932),
+    (1_000, 640),
+)
+"""Real phones, both sides of each height at which the style changes, and a laptop."""
+_LIST_CUT: Final = """async selector => {
+    for (const _ of [1, 2]) await new Promise(requestAnimationFrame);
+    const isCut = element => {
+        const box = element.getBoundingClientRect();
+        if (!box.height) return false;
+        const isOutside = box.top < -1 || box.left < -1
+            || box.bottom > innerHeight + 1 || box.right > innerWidth + 1;
+        return isOutside || element.scrollWidth > element.clientWidth + 1
+            || element.scrollHeight > element.clientHeight + 2;
+    };
+    const cut = [...document.querySelectorAll(selector)].filter(isCut);
+    return cut.map(element => element.outerHTML.slice(0, 60));
+}"""
+_ALWAYS_WHOLE: Final = "body, header, #headline, #code, #dock, #dock button, #dock p"
+
+
+async def list_cut_parts(page: Page, selector: str) -> list[str]:
+    """Describe the elements that are off the screen or hide their content, at each size."""
+    cut = []
+    for width, height in _SCREENS:
+        await page.set_viewport_size({"width": width, "height": height})
+        cut += [f"{width}x{height}: {part}" for part in await page.evaluate(_LIST_CUT, selector)]
+    return cut
+
+
+@pytest.mark.parametrize("is_solved", [False, True])
+async def test_daily_shows_all_its_rows(
+    room: Room, browser: Browser, locale: str, *, is_solved: bool
+) -> None:
+    chat = Room(room.services, ANA.account_ref, is_private=True)
+    await chat.post("/today")
+    await add_past_dailies(chat.services, *[4] * 14)
+    secret = await secret_buttons(chat)
+    parts = f"{_ALWAYS_WHOLE}, main"
+    async with serve_local_miniapp(chat.services, chat.location, ANA, 0) as address:
+        ana = await MiniAppPlayer.open(browser, address, locale=locale)
+        await link_to_telegram(ana.page)
+        await expect(ana.page.locator("#board li")).to_have_count(6)
+        assert await list_cut_parts(ana.page, parts) == []
+        for button in secret:
+            await post_buttons(chat, [button] * DAILY.places, ANA)
+        await post_buttons(chat, secret if is_solved else secret[::-1], ANA)
+        await expect(ana.page.locator("#countdown")).to_be_visible()
+        assert await list_cut_parts(ana.page, parts) == []
+
+
+@pytest.mark.parametrize("size", ["easy", "classic"])
+async def test_round_shows_everything_around_its_guesses(
+    room: Room, browser: Browser, locale: str, size: str
+) -> None:
+    """Only its guesses may scroll."""
+
+    async def check(state: str) -> None:
+        await expect(ana.page.locator("body")).to_have_attribute("data-state", state)
+        assert await list_cut_parts(ana.page, _ALWAYS_WHOLE) == []
+
+    group = Room(room.services, -77)
+    await group.post("/help")
+    async with serve_local_miniapp(group.services, group.location, ANA, 0) as address:
+        ana = await MiniAppPlayer.open(browser, address, locale=locale)
+        await link_to_telegram(ana.page)
+        await check("none")
+        await group.post(f"/newgame {size}")
+        await earn_marks(group)
+        await check("open")
+        await ana.page.locator("#help").evaluate("help => help.click()")
+        assert await list_cut_parts(ana.page, "#tips") == []
+        await ana.page.keyboard.press("Escape")
+        await group.post("/pause")
+        await check("paused")
+        await group.post("/resume")
+        await group.post(await group.secret(), ANA)
+        await expect(ana.page.locator("#panel .seal")).to_be_visible()
+        await check("over")
