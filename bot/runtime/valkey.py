@@ -22,7 +22,8 @@ from bot.errors import ProgramError
 from bot.runtime import valkey_files
 from bot.runtime.programs import CondaPackage, InstallError, read_version
 
-VALKEY: Final = CondaPackage("valkey-server", "9.*", Path(__file__).with_name("valkey.lock"))
+_LOCK_FILE: Final = Path(__file__).with_name("valkey.lock")
+VALKEY: Final = CondaPackage("valkey-server", "valkey-server", "9.*", _LOCK_FILE)
 SNAPSHOT: Final = "dump.rdb"
 
 _MIN_MAJOR_VERSION: Final = 7  # the first with flags in Lua scripts
@@ -282,33 +283,33 @@ def choose_server(data_dir: Path) -> Path:
     if (data_dir / valkey_files.FOLDER).exists():
         return _require_valkey(data_dir)
     binary = provide_server()
-    if not VALKEY.is_installed:
+    if not VALKEY.is_usable:
         choice.write_text(f"{binary}\n")
     return binary
 
 
 def _require_valkey(data_dir: Path) -> Path:
     try:
-        return VALKEY.install() / "valkey-server"
+        return VALKEY.install()
     except InstallError as error:
         raise ProgramError(
-            f"{error}; check the network, or install Valkey {VALKEY.versions} for the data in "
+            f"{error}. To use your own server, install Valkey {VALKEY.versions} for the data in "
             f"{data_dir} (`sudo apt install valkey-server`, `brew install valkey`) and set "
             "CODEMOJEX_VALKEY_SERVER=valkey-server"
         ) from None
 
 
 def provide_server() -> Path:
-    """Return the server for new data: Valkey, or a server from PATH if the download fails.
+    """Return the server for new data: Valkey, or else a server from PATH.
 
     Raises:
         ProgramError: there is neither.
     """
     try:
-        return VALKEY.choose("valkey-server", _find_server_on_path)
+        return VALKEY.choose(_find_server_on_path)
     except InstallError as error:
         raise ProgramError(
-            f"{error}; check the network, or run `sudo apt install redis-server` or "
+            f"{error}. To use your system's server, run `sudo apt install redis-server` or "
             "`brew install valkey`"
         ) from None
 

@@ -11,7 +11,7 @@ from testbed.servers.tools import BIOME
 
 if __name__ == "__main__":
     try:
-        biome = BIOME.install() / "biome"
+        biome = BIOME.install()
     except InstallError as error:
         sys.exit(f"codemojex: {error}")
     os.execv(biome, [str(biome), *sys.argv[1:]])  # noqa: S606 - our own pinned program
