@@ -11,9 +11,10 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final, Self
 
+from bot.errors import ProgramError
 from bot.runtime.valkey import EmbeddedValkey, end_with_this_process
 from testbed.ports import reserve_port
-from testbed.servers.postgres import PostgresServer
+from testbed.servers.postgres import PostgresServer, read_last_line
 
 PORT: Final = reserve_port()
 SECOND_BOT: Final = "bot 2"
@@ -67,13 +68,16 @@ class Installation:
     def configure(self, telegram_url: str, token: str, **settings: str) -> None:
         """Set the environment of the processes, and run their version's migrations."""
         self.set_environment(telegram_url, token, **settings)
-        subprocess.run(
+        done = subprocess.run(
             self._command("migrate"),
             cwd=self.home,  # the project's directory may have settings in .env
             env=self._environment,
-            check=True,
-            stdout=subprocess.DEVNULL,
+            check=False,
+            capture_output=True,
+            text=True,
         )
+        if done.returncode != 0:
+            raise ProgramError(f"the migration failed: {read_last_line(done.stderr)}")
 
     def set_environment(self, telegram_url: str, token: str, **settings: str) -> None:
         """Like ``configure``, for a database that is already migrated."""
@@ -92,6 +96,9 @@ class Installation:
         """Start ``up``, ``bot``, ``SECOND_BOT`` or a worker, and return once it is ready.
 
         The process ends with this one, even if this one is killed.
+
+        Raises:
+            ProgramError: the process has ended, or takes too long to start.
         """
         log = self.home / f"{name}.log"
         environment = self._environment
@@ -115,9 +122,11 @@ class Installation:
             )
         deadline_s = time.monotonic() + _START_S
         while b"is ready" not in log.read_bytes()[seen:]:
-            if self.processes[name].poll() is not None or time.monotonic() > deadline_s:
-                raise RuntimeError(
-                    f"{name} did not start; its log ends: {log.read_text()[-2_000:]}"
+            if self.processes[name].poll() is not None:
+                raise ProgramError(f"{name} ended at its start: {read_last_line(log.read_text())}")
+            if time.monotonic() > deadline_s:
+                raise ProgramError(
+                    f"{name} was not ready within {_START_S} s; try again on a less busy machine"
                 )
             await asyncio.sleep(0.01)
 

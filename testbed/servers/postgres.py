@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import os
+import shlex
 import shutil
 import signal
 import subprocess
@@ -16,6 +17,7 @@ from typing import Final, Self
 
 import asyncpg
 
+from bot.errors import ProgramError
 from testbed.servers.tools import provide_postgres
 
 _START_S: Final = 60
@@ -91,7 +93,9 @@ class PostgresServer:
         deadline_s = time.monotonic() + _START_S
         while not self._is_answering():
             if time.monotonic() > deadline_s:
-                raise RuntimeError(f"PostgreSQL did not start: {self.log.read_text()}")
+                raise ProgramError(
+                    f"PostgreSQL did not start: {read_last_line(self.log.read_text())}"
+                )
             if self.pid is None:
                 # The first attempts fail while processes of a killed server use its shared memory.
                 self._launch()
@@ -107,7 +111,7 @@ class PostgresServer:
             return False
         try:
             self.execute("SELECT 1")
-        except RuntimeError:
+        except ProgramError:
             return False
         return True
 
@@ -204,5 +208,10 @@ def drop_privileges(home: Path) -> list[str]:
 def _run(*command: str | Path) -> str:
     done = subprocess.run(command, check=False, capture_output=True, text=True)
     if done.returncode != 0:
-        raise RuntimeError(f"{command} failed: {done.stdout}{done.stderr}")
+        program = shlex.join(map(str, command))
+        raise ProgramError(f"{program} failed: {' '.join(done.stderr.split())}")
     return done.stdout.strip()
+
+
+def read_last_line(log: str) -> str:
+    return log.strip().rpartition("\n")[2]

@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from bot.errors import ProgramError
+from testbed.installation import Installation
 from testbed.waiting import wait_until
 from tests.support.cleanup import is_running
 
@@ -33,3 +35,21 @@ async def test_process_that_is_still_starting_ends_when_its_owner_is_killed(tmp_
     owner.kill()
     await owner.wait()
     await wait_until(lambda: not is_running(pid), "the process has ended")
+
+
+@pytest.mark.parametrize(
+    ("program", "start_s", "problem"),
+    [
+        ("raise SystemExit('first line\\nno token')", 600, "^bot ended at its start: no token$"),
+        ("import time; time.sleep(600)", 0, "^bot was not ready within 0 s; .*$"),
+    ],
+)
+async def test_process_that_does_not_start_is_reported_in_one_line(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, program: str, start_s: int, problem: str
+) -> None:
+    monkeypatch.setattr("testbed.installation._START_S", start_s)
+    installation = Installation(tmp_path)
+    installation.program = ["-c", program]
+    with pytest.raises(ProgramError, match=problem):
+        await installation.start("bot")
+    installation.kill("bot")
