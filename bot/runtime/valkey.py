@@ -283,7 +283,7 @@ def choose_server(data_dir: Path) -> Path:
     if (data_dir / valkey_files.FOLDER).exists():
         return _require_valkey(data_dir)
     binary = provide_server()
-    if not VALKEY.is_usable:
+    if binary != VALKEY.path:
         choice.write_text(f"{binary}\n")
     return binary
 
