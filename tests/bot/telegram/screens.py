@@ -22,6 +22,8 @@ from tests.bot.telegram.guessing import choose, open_menu
 from tests.bot.telegram.phone import BIG, SMALL, Screen, show_chat
 from tests.support.browser import SCREENS, fill_screens, make_daily_guesses
 
+_SCALE: Final = 1.75
+"""At 2, the picture of the reveal would exceed 200 kB."""
 _PLAYERS: Final = {"en": ("Ana", "Ben", "Mira", "Theo"), "ar": ("لينا", "عمر", "Sam", "نور")}
 
 
@@ -36,7 +38,7 @@ async def take(
     has_keyboard: bool = False,
 ) -> None:
     """Save a picture of a chat's ``last`` messages."""
-    page = await browser.new_page(device_scale_factor=2)
+    page = await browser.new_page(device_scale_factor=_SCALE)
     await show_chat(page, list_visible(chat)[-last:], viewer, screen, has_keyboard=has_keyboard)
     await page.locator("body").screenshot(path=SCREENS / f"{name}.png")
     await page.close()
