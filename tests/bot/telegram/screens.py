@@ -22,8 +22,8 @@ from tests.bot.telegram.guessing import choose, open_menu
 from tests.bot.telegram.phone import BIG, SMALL, Screen, show_chat
 from tests.support.browser import SCREENS, fill_screens, make_daily_guesses
 
-_SCALE: Final = 1.75
-"""At 2, the picture of the reveal would exceed 200 kB."""
+_SCALE: Final = 1.5
+"""At a higher scale, the picture of the reveal would exceed 200 kB."""
 _PLAYERS: Final = {"en": ("Ana", "Ben", "Mira", "Theo"), "ar": ("لينا", "عمر", "Sam", "نور")}
 
 
