@@ -30,7 +30,8 @@ def _parse_record(line: str) -> rattler.RepoDataRecord:
 
 
 async def _install(spec: str, lock: str, folder: str) -> None:
-    with TemporaryDirectory(dir=folder) as cache:
+    # After one download has failed, the others still write to the cache.
+    with TemporaryDirectory(dir=folder, ignore_cleanup_errors=True) as cache:
         if str(rattler.Subdir.current()) == LOCKED_PLATFORM:
             lines = Path(lock).read_text().splitlines()  # noqa: ASYNC240 - no other task runs
             records = [_parse_record(line) for line in lines]
