@@ -43,3 +43,11 @@ def test_help_is_the_same_without_importing_the_commands() -> None:
 def test_package_runs_as_a_module(tmp_path: Path) -> None:
     output = check_output([sys.executable, "-m", "bot", "--version"], cwd=tmp_path, text=True)
     assert output.startswith("codemojex ")
+
+
+@pytest.mark.slow
+def test_operators_commands_do_not_import_the_bots_libraries() -> None:
+    """Importing them would double the time that a command takes."""
+    program = "import sys, bot.cli.failures, bot.cli.limits, bot.cli.rooms; print(*sys.modules)"
+    modules = check_output([sys.executable, "-c", program], text=True).split()
+    assert not {"telegram", "aiohttp", "alembic", "sqlalchemy.orm", "uvicorn"} & set(modules)

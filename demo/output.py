@@ -1,0 +1,43 @@
+"""What the demo prints, and the browser that it opens."""
+
+import getpass
+import os
+import sys
+import threading
+import traceback
+import webbrowser
+from urllib.parse import urlsplit
+
+from bot.runtime.logs import bug_listeners
+
+
+def show(text: str) -> None:
+    print(text, flush=True)  # noqa: T201 - a command's output
+
+
+def show_bugs() -> None:
+    """Print each logged bug with its message to standard error. The demo has no real players."""
+    bug_listeners.append(traceback.print_exception)
+
+
+def open_browser(address: str, *linked_addresses: str) -> None:
+    """Open a loopback URL if there is a display. Over SSH, explain how to reach all the URLs."""
+    connection = os.environ.get("SSH_CONNECTION")
+    if connection is not None:
+        tunnel = _build_tunnel_command(connection, [address, *linked_addresses])
+        show(f"To reach it from your machine, run there: {tunnel}")
+    elif sys.platform == "darwin" or "DISPLAY" in os.environ or "WAYLAND_DISPLAY" in os.environ:
+        # Opening may wait for the browser, and must not hold up the end of the demo.
+        threading.Thread(target=webbrowser.open, args=(address,), daemon=True).start()
+
+
+def _build_tunnel_command(connection: str, addresses: list[str]) -> str:
+    _, _, host, ssh_port = connection.split()
+    words = ["ssh"]
+    if ssh_port != "22":
+        words.append(f"-p {ssh_port}")
+    for address in addresses:
+        port = urlsplit(address).port
+        words.append(f"-L {port}:127.0.0.1:{port}")
+    words.append(f"{getpass.getuser()}@{host}")
+    return " ".join(words)

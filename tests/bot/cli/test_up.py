@@ -1,0 +1,83 @@
+"""``codemojex up`` as an operator runs it: one real process on the embedded servers."""
+
+import asyncio
+import os
+import sys
+from asyncio.subprocess import Process
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+
+import pytest
+
+from testbed.fake_telegram import FakeTelegram
+from testbed.rounds import list_keys
+from testbed.waiting import wait_until
+from tests.bot.running import HOME
+
+
+@asynccontextmanager
+async def run_up(telegram: FakeTelegram, folder: Path) -> AsyncIterator[Process]:
+    settings = {"TELEGRAM_TOKEN": telegram.token, "CODEMOJEX_TELEGRAM_API": telegram.url}
+    command = sys.executable, "-m", "bot", "up"
+    up = await asyncio.create_subprocess_exec(*command, cwd=folder, env=os.environ | settings)
+    try:
+        yield up
+    finally:
+        with suppress(ProcessLookupError):
+            up.terminate()
+        await up.wait()
+
+
+def list_readable_by_others(folder: Path) -> list[Path]:
+    return [path for path in [folder, *folder.rglob("*")] if path.lstat().st_mode & 0o077]
+
+
+async def test_no_other_user_of_the_machine_can_read_the_game(
+    telegram: FakeTelegram, tmp_path: Path
+) -> None:
+    """The database has the open round's code, and Valkey's files have the players' names."""
+    chat = telegram.private(telegram.user("Ana"))
+    async with run_up(telegram, tmp_path):
+        await chat.send(chat.owner, "/newgame")
+        await chat.wait_for("Round 1")
+        assert (tmp_path / HOME / "codemojex.sqlite").exists()
+        assert list((tmp_path / HOME).rglob("*.aof"))
+        assert list_readable_by_others(tmp_path / ".data") == []
+
+
+@pytest.mark.slow
+async def test_files_beside_the_bots_folder_are_left_alone(
+    telegram: FakeTelegram, tmp_path: Path
+) -> None:
+    """Up to 0.10.0, `codemojex play` kept its game there."""
+    old_game = tmp_path / ".data/codemojex.sqlite"
+    old_game.parent.mkdir()
+    old_game.write_text("opening this as a database would fail")
+    chat = telegram.private(telegram.user("Ana"))
+    async with run_up(telegram, tmp_path):
+        await chat.send(chat.owner, "/newgame")
+        await chat.wait_for("Round 1")
+    assert set(old_game.parent.iterdir()) == {old_game, tmp_path / HOME}
+    assert old_game.read_text() == "opening this as a database would fail"
+
+
+@pytest.mark.slow
+async def test_killed_process_resumes_without_lost_or_duplicate_guesses(
+    telegram: FakeTelegram, tmp_path: Path
+) -> None:
+    players = [telegram.user(f"Player {number}") for number in range(50)]
+    chat = telegram.supergroup("Friends", *players)
+    async with run_up(telegram, tmp_path) as up:
+        await chat.send(chat.owner, "/newgame easy")
+        keys = list_keys(await chat.wait_for("Round 1"))
+        for key in keys:
+            for player in players:
+                await chat.send(player, key * 4)  # it is scored, but can't win
+        await chat.wait_for("Player")
+        up.kill()
+    async with run_up(telegram, tmp_path):
+        await wait_until(lambda: not telegram.updates, "the bot has taken all guesses")
+        await chat.send(chat.owner, "/endgame")
+        reveal = await chat.wait_for("The round was stopped")
+        assert "400 guesses by 50 players" in reveal.text
