@@ -6,9 +6,12 @@ import sys
 import threading
 import traceback
 import webbrowser
+from typing import Final
 from urllib.parse import urlsplit
 
 from bot.runtime.logs import bug_listeners
+
+_NO_BROWSER: Final = "No browser here? Press Ctrl-C, and run `make tour` to see the game as text."
 
 
 def show(text: str) -> None:
@@ -21,14 +24,23 @@ def show_bugs() -> None:
 
 
 def open_browser(address: str, *linked_addresses: str) -> None:
-    """Open a loopback URL if there is a display. Over SSH, explain how to reach all the URLs."""
+    """Open a loopback URL, or name the tour instead. Over SSH, say how to reach all the URLs."""
     connection = os.environ.get("SSH_CONNECTION")
+    has_display = sys.platform == "darwin" or {"DISPLAY", "WAYLAND_DISPLAY"} & os.environ.keys()
     if connection is not None:
         tunnel = _build_tunnel_command(connection, [address, *linked_addresses])
         show(f"To reach it from your machine, run there: {tunnel}")
-    elif sys.platform == "darwin" or "DISPLAY" in os.environ or "WAYLAND_DISPLAY" in os.environ:
+        show(_NO_BROWSER)
+    elif has_display:
         # Opening may wait for the browser, and must not hold up the end of the demo.
-        threading.Thread(target=webbrowser.open, args=(address,), daemon=True).start()
+        threading.Thread(target=_try_browser, args=(address,), daemon=True).start()
+    else:
+        show(_NO_BROWSER)
+
+
+def _try_browser(address: str) -> None:
+    if not webbrowser.open(address):
+        show(_NO_BROWSER)
 
 
 def _build_tunnel_command(connection: str, addresses: list[str]) -> str:
