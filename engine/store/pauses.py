@@ -16,11 +16,6 @@ from engine.store.tables import chats, rooms
 
 _DUE_AT_ONCE: Final = 0
 """The ``pause_ends_ms`` of a pause that was lifted early. It is always in the past."""
-_NOW: Final = sa.bindparam("now_ms", type_=rooms.c.pause_ends_ms.type)
-_SELECT_DUE: Final = sa.union_all(
-    sa.select(rooms.c.chat, rooms.c.id).where(rooms.c.pause_ends_ms <= _NOW),
-    sa.select(chats.c.id, sa.null()).where(chats.c.pause_ends_ms <= _NOW),
-).limit(sa.bindparam("limit", type_=sa.Integer))
 
 
 class PauseScope(NamedTuple):
@@ -55,6 +50,13 @@ async def lift_early(sql: Connection, scope: PauseScope) -> None:
     await _update(
         sql, scope, is_paused, paused_by_chat=False, paused_by=None, pause_ends_ms=_DUE_AT_ONCE
     )
+
+
+_NOW: Final = sa.bindparam("now_ms", type_=rooms.c.pause_ends_ms.type)
+_SELECT_DUE: Final = sa.union_all(
+    sa.select(rooms.c.chat, rooms.c.id).where(rooms.c.pause_ends_ms <= _NOW),
+    sa.select(chats.c.id, sa.null()).where(chats.c.pause_ends_ms <= _NOW),
+).limit(sa.bindparam("limit", type_=sa.Integer))
 
 
 async def find_due(sql: Connection, now_ms: int, limit: int) -> list[PauseScope]:
