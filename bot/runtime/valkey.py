@@ -23,7 +23,9 @@ from bot.runtime import valkey_files
 from bot.runtime.programs import CondaPackage, InstallError, read_version
 
 _LOCK_FILE: Final = Path(__file__).with_name("valkey.lock")
-VALKEY: Final = CondaPackage("valkey-server", "valkey-server", "9.*", _LOCK_FILE)
+VALKEY: Final = CondaPackage(
+    name="valkey-server", program="valkey-server", versions="9.*", lock=_LOCK_FILE
+)
 SNAPSHOT: Final = "dump.rdb"
 
 _MIN_MAJOR_VERSION: Final = 7  # the first with flags in Lua scripts

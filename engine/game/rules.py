@@ -36,12 +36,12 @@ class Size:
 
 
 SIZES: Final[Mapping[str, Size]] = {
-    "easy": Size("easy", 4, 8, par=4),
-    "normal": Size("normal", 5, 12, par=6),
-    "classic": Size("classic", 6, 16, par=7),
+    "easy": Size("easy", places=4, emoji=8, par=4),
+    "normal": Size("normal", places=5, emoji=12, par=6),
+    "classic": Size("classic", places=6, emoji=16, par=7),
 }
 """The sizes of regular rounds by name, from the smallest to the largest."""
-DAILY: Final = Size("daily-5", 5, 10, par=4, max_guesses=6)
+DAILY: Final = Size("daily-5", places=5, emoji=10, par=4, max_guesses=6)
 """The size reserved for dailies."""
 ALL_SIZES: Final[Mapping[str, Size]] = {**SIZES, DAILY.name: DAILY}
 

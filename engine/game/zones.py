@@ -65,7 +65,8 @@ def _list_zones_of_year(year: int) -> tuple[Zone, ...]:
         info = ZoneInfo(name)
         january_offset = january.astimezone(info).utcoffset()
         july_offset = july.astimezone(info).utcoffset()
-        first_zones.setdefault(_CountryOffsets(country, january_offset, july_offset), info)
+        offsets = _CountryOffsets(country, january=january_offset, july=july_offset)
+        first_zones.setdefault(offsets, info)
     zone_counts = Counter(offsets.country for offsets in first_zones)
     return tuple(
         Zone(info, offsets.country, is_whole_country=zone_counts[offsets.country] == 1)

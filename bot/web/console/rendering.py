@@ -18,7 +18,7 @@ def place_points(history: list[Point], current: float, min_top: float) -> list[t
     The top edge is the highest value, but at least ``min_top``.
     """
     recent = [point for point in history if point.age_s <= WINDOW_S]
-    recent.append(Point(0, current))
+    recent.append(Point(age_s=0, value=current))
     highest = max(point.value for point in recent)
     top = max(highest, min_top) or 1
     positions = []
