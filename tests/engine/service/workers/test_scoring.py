@@ -3,11 +3,11 @@
 from dataclasses import replace
 
 from engine.game.messages import BoardUpdate, GuessResult, Leaderboard, RoundOver, Winner
-from engine.game.request_id import Press, miniapp_request_id
+from engine.game.request_id import miniapp_request_id
 from engine.service.core.directory import register_player
 from engine.service.core.requests import Request
 from engine.service.play.intake import GuessIntake
-from engine.service.workers.scoring import score_guesses
+from engine.service.workers.scoring import PressAnswer, score_guesses
 from engine.store import rounds
 from testbed.room import ANA, BEN, Room, score_all, unsent
 from tests.engine.service.play.spelling import play, send, spell
@@ -86,8 +86,8 @@ async def test_guesses_outside_the_chat_edit_the_board_and_are_posted_only_if_th
     presses = [room.press(ANA), room.press(ANA)]
     toasts: dict[str, str] = {}
 
-    def show_toast(_room: object, press: Press, answer: GuessResult, *_: object) -> None:
-        toasts[press.request_id] = answer.outcome
+    def show_toast(answer: PressAnswer) -> None:
+        toasts[answer.press.request_id] = answer.result.outcome
 
     for request, letters in zip([*presses, in_miniapp], ["abef", "aefg", "aegh"], strict=True):
         await submit(room, request, letters)
