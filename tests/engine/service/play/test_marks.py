@@ -28,22 +28,25 @@ async def test_misses_count_across_batches_without_repeats_and_probes(room: Room
     assert set(board.in_code) == set(await spell(room, "ab"))
 
 
-async def test_misses_count_in_the_order_of_scoring_within_a_batch(room: Room) -> None:
-    """Players take turns, so Ben's guess is scored second although he sent it last."""
+async def test_misses_count_in_the_order_of_arrival_within_a_batch(room: Room) -> None:
+    """By turns, Ben's guess would come second, and Ana's next guess would not beat it."""
     await room.post("/newgame")
-    await send(room, "aefg abeg abeh abfe abge")
+    await send(room, "aefg abeg")
     await send(room, "abef", BEN)
+    await send(room, "abeh abfe abge")
     await score_all(room.services)
     board = await room.board()
     assert board.marked is not None
     assert board.best is not None
-    assert board.marked.emoji == board.best.emoji == await spell(room, "abef")
+    assert board.marked.emoji == board.best.emoji == await spell(room, "abeg")
     announced = [answer for answer in await room.messages(GuessResult) if answer.marked]
     assert [answer.guess.emoji for answer in announced] == [await spell(room, "abfe")]
 
 
 async def test_marked_guess_is_listed_once_although_it_was_sent_last(room: Room) -> None:
     await room.post("/newgame")
+    room_id = (await room.round()).room
+    await room.services.guesses.of(room_id).limit(room_id, ceiling=1)  # turns decide the order
     await send(room, "aefg aegh aehg aehf")
     await send(room, "abef", BEN)
     await score_all(room.services)
