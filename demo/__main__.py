@@ -16,7 +16,8 @@ if __name__ == "__main__":
     from demo.startup import main
 
     try:
-        if not main(is_tour=is_tour):
+        has_finished = main(is_tour=is_tour)
+        if not has_finished:
             sys.exit(interrupted_code)
     except ProgramError as error:
         sys.exit(f"demo: {error}")

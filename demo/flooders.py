@@ -9,7 +9,6 @@ from engine.game.request_id import RequestId, message_request_id
 from engine.service.core.context import Services
 from testbed.fake_telegram import FakeTelegram
 
-NEW_GAME: Final = "/newgame classic 1440"
 _PLAYER_COUNT: Final = 200
 
 
@@ -21,6 +20,9 @@ class Flooders:
         self._services = services
         self._players = itertools.cycle(players)
         self.chat = telegram.supergroup("Flooders", *players)
+
+    async def ask_for_round(self) -> None:
+        await self.chat.send(self.chat.owner, "/newgame classic 1440")
 
     async def type_guesses(self, count: int) -> list[RequestId]:
         """Send guesses all at once. Send none if the room is paused or has no round."""

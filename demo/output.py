@@ -24,7 +24,7 @@ def show_bugs() -> None:
 
 
 def open_browser(address: str, *linked_addresses: str) -> None:
-    """Open a loopback URL, or name the tour instead. Over SSH, say how to reach all the URLs."""
+    """Open a URL in a browser, or suggest the tour. Over SSH, say how to forward the ports."""
     connection = os.environ.get("SSH_CONNECTION")
     has_display = sys.platform == "darwin" or {"DISPLAY", "WAYLAND_DISPLAY"} & os.environ.keys()
     if connection is not None:

@@ -14,7 +14,7 @@ from tests.demo.running import start_demo
 _STORY = (
     r"1\. A player guesses",
     r"Bot: +🧩 Round 1",
-    r"lane PLR\w{11}, in the room ROM\w{11}",
+    r"lane PLR\w{11} of the room ROM\w{11}",
     r"2\. An admin pauses the room",
     r"Bot: +Alex · The game is paused",
     r"Alex: (\S+)\n +Bot: +\1 \d+%",
