@@ -98,9 +98,9 @@ async def check_daily_counts_for_group(page: Page, home: Path) -> None:
     await expect(miniapp.locator(".record")).to_be_visible()
     await page.get_by_role("button", name="Group").click()
     await send(page, "/today")
-    await expect(page.get_by_role("log").locator("section").last).to_contain_text(
-        "1 guess: \u2068Alex"
-    )
+    card = page.get_by_role("log").locator("section", has_text="counts here").last
+    await expect(card).to_contain_text("1 guess: \u2068Alex")
+    await expect(card).to_contain_text("Kai")  # this friend solves once there is a second card
 
 
 async def play_in_the_chat_and_the_mini_app(page: Page, home: Path) -> None:

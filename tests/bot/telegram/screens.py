@@ -15,6 +15,7 @@ from bot.texts.render import Renderer
 from demo.chat import list_visible
 from engine.game.model import Round
 from testbed.browser import open_browser
+from testbed.daily import solve_from_card
 from testbed.fake_telegram import Chat, FakeTelegram, Message, User
 from testbed.rounds import live_boards, read_round, start_round, tap
 from testbed.waiting import wait_until
@@ -113,7 +114,7 @@ async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) ->
         await group.wait_for("cracked it")
         await wait_until(lambda: len(list_keyboards(group)) == 2, "the board is gone")
         await take(browser, "chat-reveal-keyboard", group, ben, has_keyboard=True)
-        await photograph_group_daily(browser, bot, group, telegram.private(mira), mira)
+        await photograph_group_daily(browser, bot, group, mira, ben, theo)
         await photograph_round(browser, bot, telegram, "en")
         await photograph_round(browser, bot, telegram, "ar")
         await photograph_settings(browser, bot, telegram)
@@ -175,17 +176,26 @@ async def join_pictures(page: Page, name: str, rows: Iterable[Sequence[bytes]]) 
 
 
 async def photograph_group_daily(
-    browser: Browser, bot: Settings, group: Chat, private: Chat, player: User
+    browser: Browser, bot: Settings, group: Chat, player: User, *others: User
 ) -> None:
-    """Solve the daily from a group, and take a screenshot of what the group sees."""
-    await group.send(player, "/today")
-    invitation = await group.wait_for("a new code every day")
-    press = await group.press(player, invitation, "Today's code")
+    """Solve the daily from a group, and take screenshots of the group's card before and after."""
+    asked = await group.send(player, "/today")
+    card = await group.wait_for("a new code every day")
+    page = await browser.new_page()
+
+    async def shoot() -> bytes:
+        await show_chat(page, [asked, card], player, SMALL)
+        return await page.screenshot()
+
+    before = await shoot()
+    press = await group.press(player, card, "Today's code")
     await press.answer
-    await photograph_daily(browser, bot, private, player)
-    await group.send(player, "/today")
-    await group.wait_for("The first to crack it")
-    await take(browser, "daily-group", group, player, last=2, screen=Screen(360, None))
+    await photograph_daily(browser, bot, group.telegram.private(player), player)
+    for wrong_guesses, friend in enumerate(others, start=2):
+        await solve_from_card(bot, card, friend, wrong_guesses)
+    await group.wait_for(f"{1 + len(others)} of you cracked today's code")
+    await join_pictures(page, "daily-group", [[before, await shoot()]])
+    await page.close()
 
 
 async def photograph_settings(browser: Browser, bot: Settings, telegram: FakeTelegram) -> None:

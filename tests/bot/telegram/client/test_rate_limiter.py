@@ -169,11 +169,12 @@ async def test_processes_share_the_operators_bound_and_the_bulk_limit_despite_va
     assert await count_reserved(range(rate, 3 * rate)) == rate
 
 
-async def test_digest_beyond_the_bulk_limit_gets_a_wait_and_delays_no_answer(
+async def test_digest_or_card_beyond_the_bulk_limit_gets_a_wait_and_delays_no_answer(
     limiter: RateLimiter,
 ) -> None:
     digests = [limiter.reserve_call(group(number), Priority.DIGEST) for number in range(21)]
     assert (await asyncio.gather(*digests)).count(None) == 20
+    assert await limiter.reserve_call(group(99), Priority.CARD) is not None
     assert await limiter.reserve_call(group(100), Priority.ANSWER) is None
 
 

@@ -1,0 +1,118 @@
+"""How soon a card shows a solver, and whether its edits delay games. Rate limits are simulated."""
+
+import asyncio
+import sys
+import time
+from collections.abc import Iterator
+from itertools import cycle, islice
+from statistics import quantiles
+from typing import Final
+
+import uvloop
+from pydantic import SecretStr
+
+from benchmarks.figure import Figure, compare
+from benchmarks.processes import run_up
+from bot.settings import Settings, load_settings
+from engine.store import daily, players, rooms
+from testbed.daily import press_today, solve, solve_from_card
+from testbed.fake_telegram import Chat, FakeTelegram, Message
+from testbed.fake_telegram.chats import unix_ms
+from testbed.rounds import open_database, start_round
+from testbed.waiting import wait_until
+
+_SOLVERS: Final = 20
+_SOLVERS_GROUPS: Final = 200
+_GUESS_GAP_S: Final = 5
+"""Between two guesses in one group. Faster guesses wait for the group's rate limit anyway."""
+
+
+def measure(*, is_quick: bool) -> Iterator[Figure]:
+    for database in ["SQLite"] if is_quick else ["SQLite", "PostgreSQL"]:
+        yield from uvloop.run(_play(database))
+
+
+async def _play(database: str) -> list[Figure]:
+    async with FakeTelegram() as telegram, run_up(sys.executable, database, telegram) as running:
+        bot = load_settings().model_copy(update={"database_url": SecretStr(running.database_url)})
+        first_s = await _time_first_solver(bot, telegram)
+        own_s = await _time_own_guesses(bot, telegram)
+        calm_s, beside_s = await _time_other_chats(bot, telegram)
+        telegram.assert_clean()
+    other_chats = f"other chats beside a solver of {_SOLVERS_GROUPS} groups, p95, {database}"
+    return [
+        Figure(f"first solver on the card, {database}", first_s, "s", aim="5"),
+        Figure(f"guess while {_SOLVERS} members solve, slowest, {database}", own_s, "s", aim="0.5"),
+        compare(other_chats, "s", [beside_s], "without the solver", [calm_s], aim="0.5"),
+    ]
+
+
+async def _time_first_solver(bot: Settings, telegram: FakeTelegram) -> float:
+    card = await _ask_for_card(telegram.supergroup("Quiet", telegram.user("Ana")))
+    await solve_from_card(bot, card, card.chat.owner, wrong_guesses=0)
+    await card.chat.wait_for("One of you")
+    private = telegram.private(card.chat.owner).messages.values()
+    solved_ms = max(message.sent_ms for message in private if message.sender is card.chat.owner)
+    return (card.edited_ms - solved_ms) / 1_000
+
+
+async def _time_own_guesses(bot: Settings, telegram: FakeTelegram) -> float:
+    """A member solves every three seconds, for a minute."""
+    members = [telegram.user(f"Member {number}") for number in range(_SOLVERS)]
+    group = telegram.supergroup("Busy", *members)
+    card = await _ask_for_card(group)
+    _, wrong = await start_round(bot, group, group.owner)
+    await asyncio.sleep(_GUESS_GAP_S)
+    guessing = asyncio.create_task(_time_guesses([(group, wrong)], count=15))
+    for member in members:
+        await asyncio.gather(solve_from_card(bot, card, member, wrong_guesses=0), asyncio.sleep(3))
+    await group.wait_for(f"{_SOLVERS} of you")
+    return max(await guessing)
+
+
+async def _time_other_chats(bot: Settings, telegram: FakeTelegram) -> tuple[float, float]:
+    """Return the p95 of five guesses a second, first without the solver and then beside them."""
+    solver = telegram.user("Everywhere")
+    groups = [telegram.supergroup("Club", solver) for _ in range(_SOLVERS_GROUPS)]
+    cards = await asyncio.gather(*map(_ask_for_card, groups))
+    await press_today(cards[0], solver)
+    await _join_all(bot, groups)
+    others = [telegram.supergroup("Other", telegram.user("Ben")) for _ in range(5 * _GUESS_GAP_S)]
+    guesses = [(other, (await start_round(bot, other, other.owner))[1]) for other in others]
+    await asyncio.sleep(_GUESS_GAP_S)
+    calm_s = await _time_guesses(guesses, count=75)
+    await solve(bot, telegram, solver, wrong_guesses=0)
+    beside_s = await _time_guesses(guesses, count=75)
+    await wait_until(lambda: all(card.edited_ms for card in cards), "all cards are edited")
+    return quantiles(calm_s, n=20)[-1], quantiles(beside_s, n=20)[-1]
+
+
+async def _ask_for_card(group: Chat) -> Message:
+    await group.send(group.owner, "/today")
+    return await group.wait_for("counts here")
+
+
+async def _join_all(bot: Settings, groups: list[Chat]) -> None:
+    """Join by SQL, because the bot lets one account join only ten groups a minute."""
+    async with open_database(bot) as database, database.transaction() as sql:
+        player = await players.find(sql, groups[0].owner.id)
+        assert player is not None
+        for room in (await rooms.find_rooms(sql, [(group.id, 0) for group in groups])).values():
+            await daily.save_member(sql, room, player, unix_ms())
+
+
+async def _time_guesses(guesses: list[tuple[Chat, str]], count: int) -> list[float]:
+    """Type wrong guesses at a steady rate, and return the seconds until each is answered."""
+    timings = []
+    for group, guess in islice(cycle(guesses), count):
+        timings.append(asyncio.create_task(_time_guess(group, guess)))
+        await asyncio.sleep(_GUESS_GAP_S / len(guesses))
+    return await asyncio.gather(*timings)
+
+
+async def _time_guess(group: Chat, guess: str) -> float:
+    typist = group.telegram.user(f"T{len(group.messages)}T")
+    began_at = time.perf_counter()
+    await group.send(typist, guess)
+    await group.wait_for(typist.first_name)
+    return time.perf_counter() - began_at

@@ -1,0 +1,111 @@
+"""Edits the groups' cards as their members solve the daily.
+
+The edits bypass the outbox, so no other message of a chat ever waits for one. In return they are
+best effort: after a crash, a card stays behind until the next solution.
+"""
+
+import asyncio
+from typing import Final
+
+import structlog
+from telegram.error import BadRequest, ChatMigrated, Forbidden, RetryAfter, TelegramError
+
+from bot.telegram.client.api import SEND_TIMEOUT_S
+from bot.telegram.client.rate_limiter import Priority
+from bot.telegram.client.retries import retry_after_ms
+from bot.telegram.client.telegram_client import TelegramClient
+from bot.telegram.outbound.messenger import TelegramMessenger
+from engine import redis_keys
+from engine.game.model import ChatLocation
+from engine.service.core import cards, directory
+from engine.service.core.cards import Card, StaleCard
+from engine.service.core.context import Services
+from engine.service.core.tasks import repeat
+from engine.service.daily.digests import read_digest
+from engine.service.daily.groups import read_standings
+
+_GAP_MS: Final = 15_000
+"""The least time between two edits in a chat. More edits would use up the calls of its game."""
+_MAX_ATTEMPTS: Final = 5
+_CHECK_S: Final = 1
+_PACE_S: Final = 0.05
+"""The time between two edits of a process. A burst would delay the answers in other chats."""
+
+_log = structlog.get_logger(__name__)
+
+
+class CardEditor:
+    """Takes stale cards one by one, and edits each in the background."""
+
+    def __init__(
+        self, services: Services, client: TelegramClient, messenger: TelegramMessenger
+    ) -> None:
+        self._services = services
+        self._rate_limiter = client.rate_limiter
+        self._reachability = client.reachability
+        self._messenger = messenger
+
+    async def run(self, stop: asyncio.Event) -> None:
+        await repeat(self._start_next_edit, _CHECK_S, stop, stop, busy_s=_PACE_S)
+
+    async def _start_next_edit(self, stop: asyncio.Event) -> bool:
+        """Skip the groups that have no card. Return whether one was found that has."""
+        while not stop.is_set() and not self._reachability.is_cut_off:
+            stale = await cards.take_stale(self._services)
+            if stale is None:
+                return False
+            card = await cards.find_card(self._services, stale.chat, stale.day)
+            if card is not None:
+                self._services.background.spawn(self._edit_or_postpone(stale, card))
+                return True
+        return False
+
+    async def _edit_or_postpone(self, stale: StaleCard, card: Card) -> None:
+        """Edit a card if the chat's gap and the rate limits allow it."""
+        redis = self._services.redis
+        gap_key = redis_keys.recent_card_edit(stale.chat)
+        # Until the call has ended, this key also keeps an older edit from overtaking a newer one.
+        if not await redis.set(gap_key, b"", nx=True, px=SEND_TIMEOUT_S * 1_000 + _GAP_MS):
+            wait_ms = min(await redis.pttl(gap_key), _GAP_MS)
+            await cards.mark_stale(self._services, [stale], wait_ms)
+            return
+        wait = await self._rate_limiter.reserve_call(ChatLocation(card.chat_ref), Priority.CARD)
+        if wait is not None:
+            await redis.delete(gap_key)
+            await cards.mark_stale(self._services, [stale], wait.delay_ms)
+            return
+        try:
+            await self._make_call(stale, card)
+        finally:
+            await redis.pexpire(gap_key, _GAP_MS)
+
+    async def _make_call(self, stale: StaleCard, card: Card) -> None:
+        """Make a reserved call. Forget a card that can't be edited, and retry after an outage."""
+        refused_ms = 0
+        try:
+            if not await self._edit(stale, card):
+                await cards.forget_card(self._services, stale.chat, stale.day, card)
+        except (BadRequest, ChatMigrated, Forbidden) as error:
+            _log.info("card_given_up", chat=stale.chat, error=error.message)
+            await cards.forget_card(self._services, stale.chat, stale.day, card)
+        except TelegramError as error:
+            if isinstance(error, RetryAfter):
+                refused_ms = retry_after_ms(error)
+            failed = stale._replace(failed_edits=stale.failed_edits + 1)
+            if failed.failed_edits < _MAX_ATTEMPTS:
+                await cards.mark_stale(self._services, [failed], _GAP_MS)
+        await self._rate_limiter.end_call(ChatLocation(card.chat_ref), Priority.CARD, refused_ms)
+
+    async def _edit(self, stale: StaleCard, card: Card) -> bool:
+        """Show the standings as they are now. Return False if the message is no card any more."""
+        rooms = await directory.read_rooms(self._services, [card.room])
+        room = rooms.get(card.room)
+        if room is None or room.chat_ref != card.chat_ref:
+            return False
+        today = await read_standings(self._services, room.location)
+        if today.day != stale.day:
+            return False
+        digest = None
+        if card.is_digest:
+            digest = await read_digest(self._services, room.chat, today.day - 1)
+        return await self._messenger.edit_card(room, card.message_id, today, digest)

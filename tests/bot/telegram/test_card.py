@@ -1,0 +1,270 @@
+"""A group's card: its newest digest or answer to /today is edited as members solve the daily."""
+
+from collections.abc import AsyncIterator
+from typing import Final
+
+import pytest
+
+from bot.settings import Settings
+from bot.telegram.outbound import card_editor
+from engine import redis_keys
+from engine.game.model import Account
+from engine.ids import ChatId
+from engine.service.core.context import Services
+from engine.service.daily import digests
+from engine.service.workers import maintenance
+from testbed.daily import press_today, solve, solve_from_card
+from testbed.fake_telegram import Chat, FakeTelegram, Fault, Message, User
+from testbed.room import Room
+from testbed.rounds import read_round, start_round
+from testbed.waiting import wait_until
+from tests.bot.running import RunBot, wait_until_idle
+from tests.bot.telegram.clock import Clock
+from tests.engine.service.daily.playing import change_digest, move_player, play
+
+pytestmark = pytest.mark.usefixtures("no_chat_limits")
+
+_GAPS: Final = redis_keys.recent_card_edit(ChatId("*"))
+
+
+@pytest.fixture
+async def bot(
+    run_bot: RunBot, clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[Settings]:
+    """A bot at noon, which edits cards and sends digests without waiting."""
+    monkeypatch.setattr(card_editor, "_CHECK_S", 0.02)
+    monkeypatch.setattr(card_editor, "_GAP_MS", 20)
+    for module in (digests, maintenance):
+        monkeypatch.setattr(module, "STEP_MS", 20)
+    monkeypatch.setattr(maintenance, "_SWEEP_S", 0.1)
+    clock.go_to(12)
+    async with run_bot(calls_per_second=0) as settings:
+        yield settings
+
+
+async def ask_for_card(services: Services, group: Chat, topic: int = 0) -> Message:
+    """Send /today, and forget what the bot has sent before."""
+    group.sent.clear()
+    await group.send(group.owner, "/today", topic=topic)
+    card = await group.wait_for("counts here")
+    await wait_until_idle(group.telegram, services.redis)
+    return card
+
+
+async def wait_for_digest(services: Services, group: Chat, clock: Clock) -> Message:
+    group.sent.clear()
+    clock.go_to(9)
+    digest = await group.wait_for("yesterday's code")
+    await wait_until_idle(group.telegram, services.redis)
+    return digest
+
+
+async def wait_for_edits(services: Services, telegram: FakeTelegram) -> None:
+    async def is_nothing_stale() -> bool:
+        gaps = await services.redis.keys(_GAPS)
+        return not await services.redis.exists(redis_keys.STALE_CARDS, *gaps)
+
+    await wait_until_idle(telegram, services.redis)
+    await wait_until(is_nothing_stale, "no card is stale")
+
+
+def read(card: Message) -> str:
+    return card.text.replace("\u2068", "").replace("\u2069", "")
+
+
+async def wait_for_text(card: Message, text: str) -> None:
+    await wait_until(lambda: text in read(card), f"the card says {text!r}")
+
+
+def list_sent(group: Chat) -> list[Message]:
+    return [each.message for each in group.sent if not each.is_edit]
+
+
+async def test_newest_card_shows_the_solvers_and_the_group_gets_no_message(
+    bot: Settings, services: Services, group: Chat, ana: User, ben: User
+) -> None:
+    older = await ask_for_card(services, group)
+    card = await ask_for_card(services, group)
+    await solve_from_card(bot, older, ana, wrong_guesses=3)
+    await wait_for_text(card, "One of you cracked today's code")
+    await solve_from_card(bot, card, ben, wrong_guesses=1)
+    await wait_for_text(card, "👑 2 guesses: Ben\n4 guesses: Ana")
+
+    assert (list_sent(group), older.edited_ms) == ([card], 0)
+    assert card.labels == older.labels
+    assert {entity["type"] for entity in card.entities} == {"bold"}, "it mentions nobody"
+    daily = await read_round(bot, group.telegram.private(ben))
+    assert not any(emoji in card.text for emoji in daily.theme.emoji_of(daily.secret))
+    assert card.text == (await ask_for_card(services, group)).text
+    group.telegram.assert_clean()
+
+
+async def test_member_who_presses_after_solving_appears_too(
+    bot: Settings, services: Services, group: Chat, ana: User, ben: User
+) -> None:
+    card = await ask_for_card(services, group)
+    await solve(bot, group.telegram, ben, wrong_guesses=1)
+    await solve_from_card(bot, card, ana, wrong_guesses=2)
+    await wait_for_text(card, "Ana")
+    assert "Ben" not in card.text, "he has not agreed yet"
+    await press_today(card, ben)
+    await wait_for_text(card, "👑 2 guesses: Ben\n3 guesses: Ana")
+
+
+async def test_digest_shows_early_solvers_and_reads_yesterday_again(
+    bot: Settings, services: Services, clock: Clock, group: Chat, ben: User
+) -> None:
+    ana = group.owner
+    yesterdays = await ask_for_card(services, group)
+    zoe = group.telegram.user("Zoe")
+    await group.send(zoe, "hello")
+    for player in (ana, ben, zoe):
+        await solve_from_card(bot, yesterdays, player, wrong_guesses=4)
+    await wait_for_text(yesterdays, "3 of you")
+    group.sent.clear()
+    clock.go_to(7)
+    await solve(bot, group.telegram, ana, wrong_guesses=1)
+    await wait_for_edits(services, group.telegram)
+    assert group.sent == [], "today has no card yet"
+
+    digest = await wait_for_digest(services, group, clock)
+    today, _, yesterday = read(digest).partition("yesterday's code")
+    assert "👑 2 guesses: Ana" in today
+    assert "5 guesses: Ana, Ben, Zoe" in yesterday
+    assert "👑" not in yesterday
+
+    await group.send(zoe, "/deleteme")
+    press = await group.press(zoe, await group.wait_for("Shall I delete"), "Delete my data")
+    await press.answer
+    await solve(bot, group.telegram, ben, wrong_guesses=2)
+    await wait_for_text(digest, "3 guesses: Ben")
+    assert "5 guesses: Ana, Ben" in read(digest)
+    assert "Zoe" not in digest.text
+
+
+async def test_reminder_stops_calling_for_a_solution_once_there_is_one(
+    bot: Settings, services: Services, clock: Clock, group: Chat, ben: User
+) -> None:
+    await solve_from_card(bot, await ask_for_card(services, group), ben, wrong_guesses=0)
+    await wait_for_digest(services, group, clock)
+    await solve(bot, group.telegram, ben, wrong_guesses=0)
+    await wait_for_edits(services, group.telegram)
+    await wait_for_digest(services, group, clock)
+    reminder = await wait_for_digest(services, group, clock)
+    assert "streak is safe" in reminder.text
+    await solve(bot, group.telegram, ben, wrong_guesses=2)
+    await wait_for_text(reminder, "👑 3 guesses: Ben")
+    assert "streak is safe" not in reminder.text
+
+
+async def test_solution_of_another_date_leaves_the_card_alone(
+    bot: Settings, services: Services, group: Chat, ana: User, ben: User
+) -> None:
+    """At noon in UTC, it is tomorrow in Kiritimati."""
+    await ask_for_card(services, group)
+    await change_digest(Room(services, group.id), time_zone="Pacific/Kiritimati", digest_hour=None)
+    card = await ask_for_card(services, group)
+    await move_player(services, Account(ben.id, "Ben"), "Europe/London")
+    await solve_from_card(bot, card, ben, wrong_guesses=0)
+    await solve_from_card(bot, card, ana, wrong_guesses=1)  # she has the group's time zone
+    await wait_for_text(card, "Ana")
+    await wait_for_edits(services, group.telegram)
+    assert "Ben" not in card.text
+    assert {each.message for each in group.sent} == {card}
+
+
+async def test_forum_has_one_card_and_a_pause_does_not_stop_it(
+    bot: Settings, services: Services, telegram: FakeTelegram, ana: User, ben: User
+) -> None:
+    forum = telegram.supergroup("Forum", ana, ben, is_forum=True)
+    older = await ask_for_card(services, forum, await forum.open_topic(ana, "News"))
+    topic = await forum.open_topic(ana, "Games")
+    card = await ask_for_card(services, forum, topic)
+    await start_round(bot, forum, ana, topic=topic)
+    await forum.send(ana, "/pause", topic=topic)
+    await forum.wait_for("paused")
+    await solve_from_card(bot, older, ben, wrong_guesses=1)
+    await wait_for_text(card, "Ben")
+    assert older.edited_ms == 0
+
+
+async def test_deleted_card_stays_deleted_and_today_makes_a_new_one(
+    bot: Settings, services: Services, group: Chat, ana: User, ben: User
+) -> None:
+    telegram = group.telegram
+    deleted = await ask_for_card(services, group)
+    await press_today(deleted, ben)
+    group.delete(deleted)
+    await solve(bot, telegram, ben, wrong_guesses=1)
+    await wait_until(lambda: telegram.calls["editMessageText", 400], "the edit is refused")
+    await wait_for_edits(services, telegram)
+    assert list_sent(group) == [deleted]
+
+    card = await ask_for_card(services, group)
+    await solve_from_card(bot, card, ana, wrong_guesses=2)
+    await wait_for_text(card, "👑 2 guesses: Ben\n3 guesses: Ana")
+
+
+async def test_new_supergroup_gets_no_edit_of_the_old_message_id(
+    bot: Settings, services: Services, telegram: FakeTelegram, ana: User, ben: User
+) -> None:
+    group = telegram.group("Friends", ana, ben)
+    await press_today(await ask_for_card(services, group), ben)
+    supergroup = await group.migrate()
+    await wait_until_idle(telegram, services.redis)
+    edited_chats = []
+    telegram.on_call = lambda call: edited_chats.append(call.parameters.get("chat_id"))
+    await solve(bot, telegram, ben, wrong_guesses=1)
+    await wait_for_edits(services, telegram)
+    assert not {str(group.id), str(supergroup.id)} & set(map(str, edited_chats))
+
+
+async def test_edits_keep_a_gap_that_delays_no_answer_and_the_last_shows_everybody(
+    bot: Settings, services: Services, group: Chat, clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(card_editor, "_GAP_MS", 600_000)
+    card = await ask_for_card(services, group)
+    first, *others = [group.telegram.user(name) for name in ("Kai", "Mira", "Theo")]
+    for player in (first, *others):
+        await group.send(player, "hello")
+    await solve_from_card(bot, card, first, wrong_guesses=0)
+    await wait_for_text(card, "Kai")
+    for player in others:
+        await solve_from_card(bot, card, player, wrong_guesses=0)
+    await group.send(first, "/rules")
+    await group.wait_for("The rules")
+    assert "Mira" not in card.text
+
+    await services.redis.delete(*await services.redis.keys(_GAPS))
+    clock.go_to(13)
+    await wait_for_text(card, "Kai, Mira, Theo")
+    assert [each.message for each in group.sent if each.is_edit] == [card, card]
+
+
+@pytest.mark.usefixtures("bot")
+async def test_solution_while_the_card_is_on_its_way_is_shown(
+    services: Services, telegram: FakeTelegram, group: Chat, ben: User
+) -> None:
+    await press_today(await ask_for_card(services, group), ben)
+    (queue,) = services.messages.queues
+    await queue.pause_queue()
+    await group.send(ben, "/today")  # the answer is written now, and names nobody
+    await wait_until_idle(telegram, services.redis)
+    await play(services, Account(ben.id, "Ben"))
+    await wait_for_edits(services, telegram)
+    await queue.resume_queue()
+    await wait_until(lambda: len(list_sent(group)) == 2, "the answer is sent")
+    await wait_for_text(list_sent(group)[-1], "Ben")
+
+
+@pytest.mark.parametrize(("status", "calls"), [(502, 5), (403, 1)])
+async def test_edit_that_keeps_failing_is_given_up(
+    bot: Settings, services: Services, group: Chat, status: int, calls: int
+) -> None:
+    telegram = group.telegram
+    card = await ask_for_card(services, group)
+    telegram.faults.append(Fault("editMessageText", group, times=99, status=status))
+    await solve_from_card(bot, card, group.owner, wrong_guesses=0)
+    await wait_until(lambda: telegram.calls["editMessageText", status] >= calls, "it is retried")
+    await wait_for_edits(services, telegram)
+    assert telegram.calls["editMessageText", status] == calls
