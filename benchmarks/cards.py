@@ -22,7 +22,7 @@ from testbed.rounds import open_database, start_round
 from testbed.waiting import wait_until
 
 _SOLVERS: Final = 20
-_SOLVERS_GROUPS: Final = 200
+_MANY_GROUPS: Final = 200
 _GUESS_GAP_S: Final = 5
 """Between two guesses in one group. Faster guesses wait for the group's rate limit anyway."""
 
@@ -39,7 +39,7 @@ async def _play(database: str) -> list[Figure]:
         own_s = await _time_own_guesses(bot, telegram)
         calm_s, beside_s = await _time_other_chats(bot, telegram)
         telegram.assert_clean()
-    other_chats = f"other chats beside a solver of {_SOLVERS_GROUPS} groups, p95, {database}"
+    other_chats = f"other chats beside a solver of {_MANY_GROUPS} groups, p95, {database}"
     return [
         Figure(f"first solver on the card, {database}", first_s, "s", aim="5"),
         Figure(f"guess while {_SOLVERS} members solve, slowest, {database}", own_s, "s", aim="0.5"),
@@ -57,7 +57,7 @@ async def _time_first_solver(bot: Settings, telegram: FakeTelegram) -> float:
 
 
 async def _time_own_guesses(bot: Settings, telegram: FakeTelegram) -> float:
-    """A member solves every three seconds, for a minute."""
+    """Return the slowest answer time while a member solves every three seconds."""
     members = [telegram.user(f"Member {number}") for number in range(_SOLVERS)]
     group = telegram.supergroup("Busy", *members)
     card = await _ask_for_card(group)
@@ -73,7 +73,7 @@ async def _time_own_guesses(bot: Settings, telegram: FakeTelegram) -> float:
 async def _time_other_chats(bot: Settings, telegram: FakeTelegram) -> tuple[float, float]:
     """Return the p95 of five guesses a second, first without the solver and then beside them."""
     solver = telegram.user("Everywhere")
-    groups = [telegram.supergroup("Club", solver) for _ in range(_SOLVERS_GROUPS)]
+    groups = [telegram.supergroup("Club", solver) for _ in range(_MANY_GROUPS)]
     cards = await asyncio.gather(*map(_ask_for_card, groups))
     await press_today(cards[0], solver)
     await _join_all(bot, groups)

@@ -30,9 +30,13 @@ class Failures:
             self._failing_ids.pop(job.id, None)
             self._failing_ids.pop(job.group, None)
 
-    def record_failure(self, job_or_group_id: str) -> None:
-        """Remember a failing group. Given a job's ID, it fails only while it has that job."""
-        self._failing_ids[job_or_group_id] = None
+    def record_failed_group(self, group: str) -> None:
+        """Count a group as failing until one of its jobs succeeds here."""
+        self._failing_ids[group] = None
+
+    def record_failed_job(self, job: Job) -> None:
+        """Count a job's group as failing in each claim that contains this job."""
+        self._failing_ids[job.id] = None
 
     def record_slow_failure(self, started_s: float) -> None:
         """Note a call that began at a time of the monotonic clock, and took long to fail."""

@@ -1,7 +1,7 @@
 """Edits the groups' cards as their members solve the daily.
 
 The edits bypass the outbox, so no other message of a chat ever waits for one. In return they are
-best effort: after a crash, a card stays behind until the next solution.
+best effort: after a crash, a card is out of date until the next solution.
 """
 
 import asyncio
@@ -49,7 +49,7 @@ class CardEditor:
         await repeat(self._start_next_edit, _CHECK_S, stop, stop, busy_s=_PACE_S)
 
     async def _start_next_edit(self, stop: asyncio.Event) -> bool:
-        """Skip the groups that have no card. Return whether one was found that has."""
+        """Start to edit the next stale card. Return False if none is due."""
         while not stop.is_set() and not self._reachability.is_cut_off:
             stale = await cards.take_stale(self._services)
             if stale is None:
@@ -83,7 +83,8 @@ class CardEditor:
         """Make a reserved call. Forget a card that can't be edited, and retry after an outage."""
         refused_ms = 0
         try:
-            if not await self._edit(stale, card):
+            is_still_card = await self._edit(stale, card)
+            if not is_still_card:
                 await cards.forget_card(self._services, stale.chat, stale.day, card)
         except (BadRequest, ChatMigrated, Forbidden) as error:
             _log.info("card_given_up", chat=stale.chat, error=error.message)
@@ -97,7 +98,7 @@ class CardEditor:
         await self._rate_limiter.end_call(ChatLocation(card.chat_ref), Priority.CARD, refused_ms)
 
     async def _edit(self, stale: StaleCard, card: Card) -> bool:
-        """Show the standings as they are now. Return False if the message is no card any more."""
+        """Show the standings as they are now. Return False if the message is no longer a card."""
         rooms = await directory.read_rooms(self._services, [card.room])
         room = rooms.get(card.room)
         if room is None or room.chat_ref != card.chat_ref:

@@ -17,7 +17,7 @@ _CARD_TTL_MS: Final = 2 * DAY_MS
 
 
 class Card(NamedTuple):
-    """Where a card is. A group that becomes a supergroup gets a new ``chat_ref``, and loses it."""
+    """A card's location. A group loses its card when it becomes a supergroup."""
 
     room: RoomId
     chat_ref: int

@@ -68,12 +68,12 @@ async def wait_for_edits(services: Services, telegram: FakeTelegram) -> None:
     await wait_until(is_nothing_stale, "no card is stale")
 
 
-def read(card: Message) -> str:
+def strip_isolates(card: Message) -> str:
     return card.text.replace("\u2068", "").replace("\u2069", "")
 
 
 async def wait_for_text(card: Message, text: str) -> None:
-    await wait_until(lambda: text in read(card), f"the card says {text!r}")
+    await wait_until(lambda: text in strip_isolates(card), f"the card says {text!r}")
 
 
 def list_sent(group: Chat) -> list[Message]:
@@ -128,7 +128,7 @@ async def test_digest_shows_early_solvers_and_reads_yesterday_again(
     assert group.sent == [], "today has no card yet"
 
     digest = await wait_for_digest(services, group, clock)
-    today, _, yesterday = read(digest).partition("yesterday's code")
+    today, _, yesterday = strip_isolates(digest).partition("yesterday's code")
     assert "👑 2 guesses: Ana" in today
     assert "5 guesses: Ana, Ben, Zoe" in yesterday
     assert "👑" not in yesterday
@@ -138,7 +138,7 @@ async def test_digest_shows_early_solvers_and_reads_yesterday_again(
     await press.answer
     await solve(bot, group.telegram, ben, wrong_guesses=2)
     await wait_for_text(digest, "3 guesses: Ben")
-    assert "5 guesses: Ana, Ben" in read(digest)
+    assert "5 guesses: Ana, Ben" in strip_isolates(digest)
     assert "Zoe" not in digest.text
 
 
@@ -219,7 +219,7 @@ async def test_new_supergroup_gets_no_edit_of_the_old_message_id(
     assert not {str(group.id), str(supergroup.id)} & set(map(str, edited_chats))
 
 
-async def test_edits_keep_a_gap_that_delays_no_answer_and_the_last_shows_everybody(
+async def test_edits_are_throttled_without_delaying_answers(
     bot: Settings, services: Services, group: Chat, clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(card_editor, "_GAP_MS", 600_000)
