@@ -24,7 +24,7 @@ class MiniAppClient:
     async def open(self) -> None:
         """Get a token."""
         self._http.headers["authorization"] = "tma"
-        async with self._http.stream("GET", "page/stream") as stream:
+        async with self._http.stream("POST", "page/stream") as stream:
             session = json.loads((await anext(stream.aiter_lines())).removeprefix("data:"))
         self._http.headers["authorization"] = f"Bearer {session['token']}"
 
@@ -37,7 +37,7 @@ class MiniAppClient:
 
     async def follow(self, limit: int | None = None) -> None:
         """Collect states until the stream ends or ``limit`` have arrived."""
-        async with self._http.stream("GET", "page/stream") as stream:
+        async with self._http.stream("POST", "page/stream") as stream:
             async for line in stream.aiter_lines():
                 if not line.startswith("data:"):
                     continue

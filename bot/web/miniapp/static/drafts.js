@@ -3,12 +3,17 @@
 const ITEM = "codemojex";
 const KEPT_ROUNDS = 8;
 
-/** Return the saved `{draft, place}` of a round, or undefined. */
-export const loadDraft = roundId => loadAll().find(saved => saved.roundId === roundId);
+/** Accounts on one phone share the storage. A draft of 0.10.0 has no player, so the first one gets it. */
+const isDraftOf = (saved, player, roundId) =>
+  saved.roundId === roundId && (saved.player ?? player) === player;
 
-export function storeDraft(roundId, draft, place) {
-  const others = loadAll().filter(saved => saved.roundId !== roundId);
-  const kept = [...others, { roundId, draft, place }].slice(-KEPT_ROUNDS);
+/** Return a player's saved `{draft, place}` of a round, or undefined. */
+export const loadDraft = (player, roundId) =>
+  loadAll().find(saved => isDraftOf(saved, player, roundId));
+
+export function storeDraft(player, roundId, draft, place) {
+  const others = loadAll().filter(saved => !isDraftOf(saved, player, roundId));
+  const kept = [...others, { player, roundId, draft, place }].slice(-KEPT_ROUNDS);
   try {
     localStorage.setItem(ITEM, JSON.stringify(kept));
   } catch {

@@ -26,8 +26,12 @@ const fixedPartsObserver = new ResizeObserver(() => {
 });
 for (const part of fixedParts) fixedPartsObserver.observe(part, { box: "border-box" });
 
-/** Show a sentence for a moment. */
+/** Show a sentence for a moment, beside the draft if there is one. */
 export function notify(sentence) {
+  const draft = $("slots").getBoundingClientRect();
+  const headerTop = $("notice").parentElement.getBoundingClientRect().top;
+  $("notice").classList.toggle("at-draft", draft.height > 0);
+  $("notice").style.setProperty("--draft-top", `${draft.top - headerTop}px`);
   $("notice").textContent = sentence;
   if (sentence) speak(sentence);
   clearTimeout(notify.timer);

@@ -1,6 +1,7 @@
 // Client state: actions.js changes it, and drawing.js renders it.
 
 import { loadDraft, storeDraft } from "./drafts.js";
+import { session } from "./room.js";
 
 export const state = {
   title: "", // the chat's
@@ -19,7 +20,7 @@ export const state = {
 
 /** Put a round on screen, with the draft from before a reload. */
 export function enterRound(round) {
-  const saved = loadDraft(round?.id);
+  const saved = loadDraft(session.player, round?.id);
   state.round = round;
   state.draft = saved?.draft ?? Array(round?.worth.length ?? 0).fill(null);
   state.place = saved ? saved.place : 0;
@@ -31,7 +32,7 @@ export function enterRound(round) {
 
 export function saveDraft() {
   const { round, draft, place } = state;
-  if (round) storeDraft(round.id, draft, place);
+  if (round) storeDraft(session.player, round.id, draft, place);
 }
 
 export const isFull = () => !state.draft.includes(null);
