@@ -68,6 +68,7 @@ async def test_board_is_sent_edited_and_deleted_beside_a_game_that_stays_unchang
         "ok       sent a board, without a sound",
         "ok       edited the board",
         "ok       deleted the board",
+        "note     this doesn't show that the bot runs; for that, run `doctor` without --chat",
     ]
     assert "I hid a code" in sent.text
     assert "%👑" in edited.text
