@@ -20,6 +20,7 @@ from engine.game.model import ChatLocation
 from engine.service.core import cards, directory
 from engine.service.core.cards import Card, StaleCard
 from engine.service.core.context import Services
+from engine.service.core.errors import SERVER_ERRORS
 from engine.service.core.tasks import repeat
 from engine.service.daily.digests import read_digest
 from engine.service.daily.groups import read_standings
@@ -63,7 +64,7 @@ class CardEditor:
     async def _edit_or_postpone(self, stale: StaleCard, card: Card) -> None:
         """Edit a card if the chat's gap and the rate limits allow it."""
         redis = self._services.redis
-        gap_key = redis_keys.recent_card_edit(stale.chat)
+        gap_key = redis_keys.recent_card_edit(stale.chat, stale.day)
         # Until the call has ended, this key also keeps an older edit from overtaking a newer one.
         if not await redis.set(gap_key, b"", nx=True, px=SEND_TIMEOUT_S * 1_000 + _GAP_MS):
             wait_ms = min(await redis.pttl(gap_key), _GAP_MS)
@@ -89,7 +90,7 @@ class CardEditor:
         except (BadRequest, ChatMigrated, Forbidden) as error:
             _log.info("card_given_up", chat=stale.chat, error=error.message)
             await cards.forget_card(self._services, stale.chat, stale.day, card)
-        except TelegramError as error:
+        except (TelegramError, *SERVER_ERRORS) as error:
             if isinstance(error, RetryAfter):
                 refused_ms = retry_after_ms(error)
             failed = stale._replace(failed_edits=stale.failed_edits + 1)

@@ -4,12 +4,13 @@ from collections.abc import AsyncIterator
 from typing import Final
 
 import pytest
+from sqlalchemy import Engine, event
 
 from bot.settings import Settings
 from bot.telegram.outbound import card_editor
 from engine import redis_keys
 from engine.game.model import Account
-from engine.ids import ChatId
+from engine.retries import UnreachableError
 from engine.service.core.context import Services
 from engine.service.daily import digests
 from engine.service.workers import maintenance
@@ -24,7 +25,7 @@ from tests.engine.service.daily.playing import change_digest, move_player, play
 
 pytestmark = pytest.mark.usefixtures("no_chat_limits")
 
-_GAPS: Final = redis_keys.recent_card_edit(ChatId("*"))
+_GAPS: Final = "codemojex:card-edit:*"
 
 
 @pytest.fixture
@@ -109,6 +110,59 @@ async def test_member_who_presses_after_solving_appears_too(
     assert "Ben" not in card.text, "he has not agreed yet"
     await press_today(card, ben)
     await wait_for_text(card, "👑 2 guesses: Ben\n3 guesses: Ana")
+
+
+async def test_ignored_solver_leaves_the_card_and_one_who_returns_is_back(
+    bot: Settings, services: Services, group: Chat, ana: User, ben: User
+) -> None:
+    card = await ask_for_card(services, group)
+    await solve_from_card(bot, card, ben, wrong_guesses=1)
+    await wait_for_text(card, "Ben")
+    await group.send_service(ben, {"left_chat_member": ben.to_dict()})
+    await solve_from_card(bot, card, ana, wrong_guesses=2)
+    await wait_for_text(card, "👑 3 guesses: Ana")
+    await group.send_service(ben, {"new_chat_members": [ben.to_dict()]})
+    await wait_for_edits(services, group.telegram)
+    await press_today(card, ben)
+    await wait_for_text(card, "👑 2 guesses: Ben")
+    await group.send(ana, "/ignore", reply_to=await group.send(ben, "hello"))
+    await wait_for_text(card, "👑 3 guesses: Ana")
+
+
+async def test_late_solution_of_yesterday_does_not_delay_todays_first_edit(
+    bot: Settings, services: Services, clock: Clock, group: Chat, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(card_editor, "_GAP_MS", 600_000)
+    kai = group.telegram.user("Kai")
+    await group.send(kai, "hello")
+    await move_player(services, Account(kai.id, "Kai"), "America/Los_Angeles")
+    await press_today(await ask_for_card(services, group), kai)
+    clock.go_to(3)
+    card = await ask_for_card(services, group)
+    await solve(bot, group.telegram, kai, wrong_guesses=0)
+    await wait_until(lambda: services.redis.keys(_GAPS), "yesterday's card is taken")
+    await solve_from_card(bot, card, group.owner, wrong_guesses=0)
+    await wait_for_text(card, "Ana")
+
+
+async def test_edit_is_retried_after_an_error_of_the_database(
+    bot: Settings, services: Services, group: Chat
+) -> None:
+    card = await ask_for_card(services, group)
+    await press_today(card, group.owner)
+    errors = [UnreachableError("an outage")]
+
+    def fail_once(_connection: object, _cursor: object, statement: str, *_: object) -> None:
+        if errors and "FROM group_results" in statement and "players.name" in statement:
+            raise errors.pop()
+
+    event.listen(Engine, "before_cursor_execute", fail_once)
+    try:
+        await solve(bot, group.telegram, group.owner, wrong_guesses=0)
+        await wait_for_text(card, "Ana")
+    finally:
+        event.remove(Engine, "before_cursor_execute", fail_once)
+    assert not errors
 
 
 async def test_digest_shows_early_solvers_and_reads_yesterday_again(
