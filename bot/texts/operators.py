@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from bot.texts.names import clean_name
 from bot.texts.render import Renderer
 from engine.game.operations import Values
+from engine.service.operators.activity import Activity, Totals
 
 
 def format_title(title: str) -> str:
@@ -23,6 +24,27 @@ def format_age(age_ms: int) -> str:
 
 def format_time(at_ms: int) -> str:
     return datetime.fromtimestamp(at_ms / 1_000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
+
+
+def format_count(count: int, singular: str, plural: str) -> str:
+    return f"{count:,} {singular if count == 1 else plural}"
+
+
+def describe_activity(activity: Activity) -> str:
+    """Return a line for the last day, and one for the last week."""
+    day, week = describe_totals(activity.last_24_hours), describe_totals(activity.last_7_days)
+    return f"Last 24 hours: {day}.\nLast 7 days: {week}."
+
+
+def describe_totals(totals: Totals) -> str:
+    """Return a text like ``3 groups, 20 players, 1 round, 14 dailies``."""
+    counts = [
+        format_count(totals.groups, "group", "groups"),
+        format_count(totals.players, "player", "players"),
+        format_count(totals.rounds, "round", "rounds"),
+        format_count(totals.dailies, "daily", "dailies"),
+    ]
+    return ", ".join(counts)
 
 
 def format_values(values: Values) -> str:

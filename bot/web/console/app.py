@@ -35,6 +35,7 @@ from engine.service.core.limits import BadLimitError
 from engine.service.core.metrics import Rejection
 from engine.service.core.requests import UnknownRoomError
 from engine.service.operators.actions import UnknownPlanError
+from engine.service.operators.activity import ActivityCache
 from engine.service.operators.revocations import is_link_revoked, revoke_link
 
 View = Callable[[QueryParams], Awaitable[Context]]
@@ -76,7 +77,7 @@ class Console:
         self._sign_in_page = self._render("enter.html")
         self._render_problem_once = lru_cache(maxsize=64)(self._render_problem)
         self.trends = Trends(services)
-        views = Views(services, settings.default_limits, self.trends)
+        views = Views(services, settings.default_limits, self.trends, ActivityCache(services))
         self._views = views
         routes = [
             Route("/enter", self._show_sign_in),

@@ -6,7 +6,14 @@ from functools import cache
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
 
-from bot.texts.operators import format_age, format_time, format_title, format_values
+from bot.texts.operators import (
+    describe_totals,
+    format_age,
+    format_count,
+    format_time,
+    format_title,
+    format_values,
+)
 from bot.web.console.trends import WINDOW_S, Point
 from bot.web.logo import LOGO_URL
 from engine.service.core.limits import SCORING_BATCH
@@ -46,7 +53,8 @@ def load_templates() -> Environment:
         values=format_values,
         number="{:,}".format,
         percent="{:.1%}".format,
-        counted=_format_count,
+        counted=format_count,
+        totals=describe_totals,
         place_points=place_points,
     )
     templates.globals["SCORING_BATCH"] = SCORING_BATCH
@@ -59,8 +67,3 @@ def hash_style(templates: Environment) -> str:
     style = templates.get_template("style.css").render()
     digest = hashlib.sha256(style.encode()).digest()
     return f"sha256-{base64.b64encode(digest).decode()}"
-
-
-def _format_count(count: int, singular: str, plural: str) -> str:
-    noun = singular if count == 1 else plural
-    return f"{count:,} {noun}"

@@ -1,0 +1,118 @@
+"""Counts the groups, players and games of the last day and the last week."""
+
+import asyncio
+import math
+import time
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, field
+from typing import Final
+
+from engine.game.days import DAY_MS
+from engine.service.core.context import Services
+from engine.store.activity import Membership, Participation, list_memberships, list_participations
+
+_PAGE_ROWS: Final = 500
+_PAUSE_S: Final = 0.005
+"""Between two pages. SQLite reads on the event loop, where games must get their turn."""
+_REFRESH_S: Final = 300
+_PATIENCE_S: Final = 1
+
+
+@dataclass(frozen=True, slots=True)
+class Totals:
+    """The games that began in a period and got a guess, and who played them.
+
+    A group has played if it had such a round, or if such a daily counts for it.
+    """
+
+    groups: int
+    players: int
+    rounds: int
+    dailies: int
+
+
+@dataclass(frozen=True, slots=True)
+class Activity:
+    """The totals of the two periods that operators see."""
+
+    last_24_hours: Totals
+    last_7_days: Totals
+
+
+@dataclass(slots=True)
+class _Period:
+    """Collects the IDs of a period, to count each of them once."""
+
+    since_ms: int
+    groups: set[str] = field(default_factory=set)
+    players: set[str] = field(default_factory=set)
+    daily_players: set[str] = field(default_factory=set)
+    rounds: set[str] = field(default_factory=set)
+    dailies: int = 0
+
+    def add(self, page: list[Participation], memberships: list[Membership]) -> None:
+        for row in page:
+            if row.opened_ms < self.since_ms:
+                continue
+            self.players.add(row.player)
+            if row.day is not None:
+                self.dailies += 1
+                self.daily_players.add(row.player)
+                continue
+            self.rounds.add(row.round)
+            if not row.is_private:
+                self.groups.add(row.chat)
+        self.groups.update(row.chat for row in memberships if row.player in self.daily_players)
+
+    def count(self) -> Totals:
+        return Totals(
+            groups=len(self.groups),
+            players=len(self.players),
+            rounds=len(self.rounds),
+            dailies=self.dailies,
+        )
+
+
+async def count_activity(services: Services) -> Activity:
+    """Count in short statements, without a lock. The time depends on the last week alone."""
+    now_ms = services.clock.calendar_ms()
+    day, week = _Period(now_ms - DAY_MS), _Period(now_ms - 7 * DAY_MS)
+    async for page in _read_pages(services, week.since_ms):
+        players = {row.player for row in page if row.day is not None}
+        async with services.database.reading() as sql:
+            memberships = await list_memberships(sql, players, now_ms)
+        day.add(page, memberships)
+        week.add(page, memberships)
+    return Activity(last_24_hours=day.count(), last_7_days=week.count())
+
+
+async def _read_pages(services: Services, since_ms: int) -> AsyncIterator[list[Participation]]:
+    """Yield pages until one is too old. No index has the time of a round, but IDs sort by it."""
+    last_row = None
+    while True:
+        async with services.database.reading() as sql:
+            page = await list_participations(sql, last_row, _PAGE_ROWS)
+        if all(row.opened_ms < since_ms for row in page):
+            return
+        yield page
+        last_row = page[-1]
+        await asyncio.sleep(_PAUSE_S)
+
+
+class ActivityCache:
+    """Counts at most every five minutes, for views that refresh each second."""
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._activity: Activity | None = None
+        self._started_s = -math.inf
+
+    async def read(self) -> Activity | None:
+        """Return the newest figures, or None until there are any. A long count runs on."""
+        if time.monotonic() - self._started_s > _REFRESH_S:
+            self._started_s = time.monotonic()
+            await self._services.background.run_or_detach(self._refresh(), _PATIENCE_S)
+        return self._activity
+
+    async def _refresh(self) -> None:
+        self._activity = await count_activity(self._services)

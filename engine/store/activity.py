@@ -1,0 +1,66 @@
+"""Reads who played lately. The standings have a row for each player of each round and daily."""
+
+from collections.abc import Collection
+from typing import Final, NamedTuple
+
+import sqlalchemy as sa
+
+from engine.ids import ChatId, PlayerId, RoundId
+from engine.store.daily import MEMBERSHIP_MS
+from engine.store.statements import Connection, is_in
+from engine.store.tables import chats, daily_members, rooms, rounds, standings
+
+
+class Participation(NamedTuple):
+    """A player who has guessed in a round. Only a daily has a ``day``."""
+
+    round: RoundId
+    player: PlayerId
+    opened_ms: int
+    day: int | None
+    chat: ChatId
+    is_private: bool
+
+
+class Membership(NamedTuple):
+    """A group for which a player's dailies count."""
+
+    player: PlayerId
+    chat: ChatId
+
+
+_SELECT_NEWEST: Final = (
+    sa.select(standings.c.round, standings.c.player)
+    .order_by(standings.c.round.desc(), standings.c.player.desc())
+    .limit(sa.bindparam("limit"))
+)
+
+
+async def list_participations(
+    sql: Connection, after: Participation | None, limit: int
+) -> list[Participation]:
+    """List a page, from the newest round back. ``after`` is the last row of the previous page."""
+    keys = _SELECT_NEWEST
+    if after is not None:
+        keys = keys.where(sa.tuple_(*keys.selected_columns) < (after.round, after.player))
+    page = keys.subquery()
+    query = (
+        sa.select(page, rounds.c.opened_ms, rounds.c.day, rooms.c.chat, chats.c.is_private)
+        .join_from(page, rounds, rounds.c.id == page.c.round)
+        .join(rooms, rooms.c.id == rounds.c.room)
+        .join(chats, chats.c.id == rooms.c.chat)
+        .order_by(page.c.round.desc(), page.c.player.desc())
+    )
+    return [Participation._make(row) for row in await sql.execute(query, {"limit": limit})]
+
+
+_SELECT_MEMBERSHIPS: Final = sa.select(daily_members.c.player, daily_members.c.chat).where(
+    is_in(daily_members.c.player, "players"), daily_members.c.opened_ms > sa.bindparam("since_ms")
+)
+
+
+async def list_memberships(
+    sql: Connection, players: Collection[PlayerId], now_ms: int
+) -> list[Membership]:
+    parameters = {"players": list(players), "since_ms": now_ms - MEMBERSHIP_MS}
+    return [Membership._make(row) for row in await sql.execute(_SELECT_MEMBERSHIPS, parameters)]

@@ -1,0 +1,65 @@
+"""The operator's figures of who has played."""
+
+from collections.abc import Callable
+
+import pytest
+
+from engine.game.days import DAY_MS, HOUR_MS
+from engine.game.model import Account
+from engine.service.core.context import Services
+from engine.service.daily.groups import join_group
+from engine.service.operators import activity
+from engine.service.operators.activity import Activity, ActivityCache, Totals, count_activity
+from testbed.room import ANA, BEN, MIRA, Room, score_all
+from tests.engine.service.daily.playing import play, play_from, private_chat
+from tests.support.databases import on_both
+
+
+async def play_round(room: Room, *players: Account) -> None:
+    await room.post("/newgame")
+    for number, player in enumerate(players):
+        await room.post(await room.wrong(number), player)
+    await score_all(room.services)
+
+
+@on_both
+@pytest.mark.parametrize("page_rows", [1, 2, 500])
+async def test_groups_players_and_games_are_counted_once_in_their_periods(
+    services: Services,
+    pass_time: Callable[[int], None],
+    monkeypatch: pytest.MonkeyPatch,
+    page_rows: int,
+) -> None:
+    monkeypatch.setattr(activity, "_PAGE_ROWS", page_rows)
+    await play_round(Room(services, -1), Account(9, "Gone"))
+    pass_time(2 * HOUR_MS)
+    await play_round(Room(services, -2), ANA, BEN, ANA)
+    await play_from(Room(services, -3), MIRA)
+    pass_time(7 * DAY_MS - HOUR_MS)
+    for thread in (1, 2):  # a forum is one group
+        await play_round(Room(services, -4, thread=thread, has_topics=True), ANA)
+    await play_round(private_chat(services, BEN), BEN)
+    await play_round(Room(services, -5))  # nobody guesses
+    await join_group(services, Room(services, -6).location, ANA)
+    await play(services, ANA, wrong_guesses=6)
+    assert await count_activity(services) == Activity(
+        last_24_hours=Totals(groups=2, players=2, rounds=3, dailies=1),
+        last_7_days=Totals(groups=4, players=3, rounds=4, dailies=2),
+    )
+
+
+async def test_older_weeks_are_not_read_and_a_live_view_counts_once(
+    services: Services,
+    pass_time: Callable[[int], None],
+    monkeypatch: pytest.MonkeyPatch,
+    statements: list[str],
+) -> None:
+    monkeypatch.setattr(activity, "_PAGE_ROWS", 1)
+    monkeypatch.setattr(activity, "_PATIENCE_S", 600)
+    await play_round(Room(services), ANA, BEN, MIRA)
+    pass_time(8 * DAY_MS)
+    cache = ActivityCache(services)
+    statements.clear()
+    nothing = Totals(groups=0, players=0, rounds=0, dailies=0)
+    assert [await cache.read(), await cache.read()] == 2 * [Activity(nothing, nothing)]
+    assert len(statements) == 1
