@@ -78,9 +78,9 @@ async def count_activity(services: Services) -> Activity:
     now_ms = services.clock.calendar_ms()
     day, week = _Period(now_ms - DAY_MS), _Period(now_ms - 7 * DAY_MS)
     async for page in _read_pages(services, week.since_ms):
-        players = {row.player for row in page if row.day is not None}
+        new_players = {row.player for row in page if row.day is not None} - week.daily_players
         async with services.database.reading() as sql:
-            memberships = await list_memberships(sql, players, now_ms)
+            memberships = await list_memberships(sql, new_players, now_ms)
         day.add(page, memberships)
         week.add(page, memberships)
     return Activity(last_24_hours=day.count(), last_7_days=week.count())
