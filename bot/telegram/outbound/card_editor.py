@@ -26,7 +26,7 @@ from engine.service.daily.digests import read_digest
 from engine.service.daily.groups import read_standings
 
 _GAP_MS: Final = 15_000
-"""The least time between two edits in a chat. More edits would use up the calls of its game."""
+"""The least time between two edits of a card. More edits would use up its chat's calls."""
 _MAX_ATTEMPTS: Final = 5
 _CHECK_S: Final = 1
 _PACE_S: Final = 0.05
@@ -62,7 +62,7 @@ class CardEditor:
         return False
 
     async def _edit_or_postpone(self, stale: StaleCard, card: Card) -> None:
-        """Edit a card if the chat's gap and the rate limits allow it."""
+        """Edit a card if its gap and the rate limits allow it."""
         redis = self._services.redis
         gap_key = redis_keys.recent_card_edit(stale.chat, stale.day)
         # Until the call has ended, this key also keeps an older edit from overtaking a newer one.

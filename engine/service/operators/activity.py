@@ -13,16 +13,16 @@ from engine.store.activity import Membership, Participation, list_memberships, l
 
 _PAGE_ROWS: Final = 500
 _PAUSE_S: Final = 0.005
-"""Between two pages. SQLite reads on the event loop, where games must get their turn."""
+"""The pause between pages. SQLite's reads block the event loop, which the games need too."""
 _REFRESH_S: Final = 300
-_PATIENCE_S: Final = 1
+_MAX_WAIT_S: Final = 1
 
 
 @dataclass(frozen=True, slots=True)
 class Totals:
     """The games that began in a period and got a guess, and who played them.
 
-    A group has played if it had such a round, or if such a daily counts for it.
+    A group counts if it had one of these rounds, or if a member played one of these dailies.
     """
 
     groups: int
@@ -74,7 +74,7 @@ class _Period:
 
 
 async def count_activity(services: Services) -> Activity:
-    """Count in short statements, without a lock. The time depends on the last week alone."""
+    """Count the last day's and the last week's games, page by page and without a lock."""
     now_ms = services.clock.calendar_ms()
     day, week = _Period(now_ms - DAY_MS), _Period(now_ms - 7 * DAY_MS)
     async for page in _read_pages(services, week.since_ms):
@@ -87,7 +87,8 @@ async def count_activity(services: Services) -> Activity:
 
 
 async def _read_pages(services: Services, since_ms: int) -> AsyncIterator[list[Participation]]:
-    """Yield pages until one is too old. No index has the time of a round, but IDs sort by it."""
+    """Yield pages, newest first, until a whole page is older than ``since_ms``."""
+    # No index covers a round's time, but round IDs sort by it.
     last_row = None
     while True:
         async with services.database.reading() as sql:
@@ -108,10 +109,10 @@ class ActivityCache:
         self._started_s = -math.inf
 
     async def read(self) -> Activity | None:
-        """Return the newest figures, or None until there are any. A long count runs on."""
+        """Return the latest figures, or None until the first count has finished."""
         if time.monotonic() - self._started_s > _REFRESH_S:
             self._started_s = time.monotonic()
-            await self._services.background.run_or_detach(self._refresh(), _PATIENCE_S)
+            await self._services.background.run_or_detach(self._refresh(), _MAX_WAIT_S)
         return self._activity
 
     async def _refresh(self) -> None:

@@ -55,7 +55,7 @@ async def test_older_weeks_are_not_read_and_a_live_view_counts_once(
     statements: list[str],
 ) -> None:
     monkeypatch.setattr(activity, "_PAGE_ROWS", 1)
-    monkeypatch.setattr(activity, "_PATIENCE_S", 600)
+    monkeypatch.setattr(activity, "_MAX_WAIT_S", 600)
     await play_round(Room(services), ANA, BEN, MIRA)
     pass_time(8 * DAY_MS)
     cache = ActivityCache(services)

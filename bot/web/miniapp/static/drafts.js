@@ -3,7 +3,7 @@
 const ITEM = "codemojex";
 const KEPT_ROUNDS = 8;
 
-/** Accounts on one phone share the storage. A draft of 0.10.0 has no player, so the first one gets it. */
+/** Whether a saved draft is this player's, in this round. A draft from 0.10.0 matches any player. */
 const isDraftOf = (saved, player, roundId) =>
   saved.roundId === roundId && (saved.player ?? player) === player;
 
