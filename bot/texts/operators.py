@@ -33,7 +33,7 @@ def format_count(count: int, singular: str, plural: str) -> str:
 def describe_activity(activity: Activity) -> str:
     """Return a line for the last day, and one for the last week."""
     day, week = describe_totals(activity.last_24_hours), describe_totals(activity.last_7_days)
-    return f"Last 24 hours: {day}.\nLast 7 days: {week}."
+    return f"Played in the last 24 hours: {day}.\nPlayed in the last 7 days: {week}."
 
 
 def describe_totals(totals: Totals) -> str:

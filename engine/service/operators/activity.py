@@ -14,7 +14,9 @@ from engine.store.activity import Membership, Participation, list_memberships, l
 _PAGE_ROWS: Final = 500
 _PAUSE_S: Final = 0.005
 """The pause between pages. SQLite's reads block the event loop, which the games need too."""
-_REFRESH_S: Final = 300
+_REST_FACTOR: Final = 300
+"""After a count, the cache rests this many times as long as the count took."""
+_MAX_REST_S: Final = 300
 _MAX_WAIT_S: Final = 1
 
 
@@ -101,19 +103,22 @@ async def _read_pages(services: Services, since_ms: int) -> AsyncIterator[list[P
 
 
 class ActivityCache:
-    """Counts at most every five minutes, for views that refresh each second."""
+    """Keeps the figures for live views: for seconds on a small bot, and minutes on a big one."""
 
     def __init__(self, services: Services) -> None:
         self._services = services
         self._activity: Activity | None = None
-        self._started_s = -math.inf
+        self._next_count_s = -math.inf
 
     async def read(self) -> Activity | None:
         """Return the latest figures, or None until the first count has finished."""
-        if time.monotonic() - self._started_s > _REFRESH_S:
-            self._started_s = time.monotonic()
+        if time.monotonic() >= self._next_count_s:
+            self._next_count_s = time.monotonic() + _MAX_REST_S
             await self._services.background.run_or_detach(self._refresh(), _MAX_WAIT_S)
         return self._activity
 
     async def _refresh(self) -> None:
+        started_s = time.monotonic()
         self._activity = await count_activity(self._services)
+        rest_s = min(_REST_FACTOR * (time.monotonic() - started_s), _MAX_REST_S)
+        self._next_count_s = time.monotonic() + rest_s

@@ -11,6 +11,7 @@ from engine.service.daily.groups import join_group
 from engine.service.operators import activity
 from engine.service.operators.activity import Activity, ActivityCache, Totals, count_activity
 from testbed.room import ANA, BEN, MIRA, Room, score_all
+from testbed.waiting import wait_until
 from tests.engine.service.daily.playing import play, play_from, private_chat
 from tests.support.databases import on_both
 
@@ -56,6 +57,7 @@ async def test_older_weeks_are_not_read_and_a_live_view_counts_once(
 ) -> None:
     monkeypatch.setattr(activity, "_PAGE_ROWS", 1)
     monkeypatch.setattr(activity, "_MAX_WAIT_S", 600)
+    monkeypatch.setattr(activity, "_REST_FACTOR", 10**9)
     await play_round(Room(services), ANA, BEN, MIRA)
     pass_time(8 * DAY_MS)
     cache = ActivityCache(services)
@@ -63,3 +65,18 @@ async def test_older_weeks_are_not_read_and_a_live_view_counts_once(
     nothing = Totals(groups=0, players=0, rounds=0, dailies=0)
     assert [await cache.read(), await cache.read()] == 2 * [Activity(nothing, nothing)]
     assert len(statements) == 1
+
+
+async def test_live_view_of_a_small_bot_soon_shows_its_first_game(
+    services: Services, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(activity, "_REST_FACTOR", 1)  # a busy machine makes any count slow
+    cache = ActivityCache(services)
+    await cache.read()
+    await play_round(Room(services), ANA)
+    one_round = Totals(groups=1, players=1, rounds=1, dailies=0)
+
+    async def shows_the_round() -> bool:
+        return await cache.read() == Activity(one_round, one_round)
+
+    await wait_until(shows_the_round, "the view shows the round")
