@@ -37,15 +37,20 @@ _SELECT_NEWEST: Final = (
 
 
 async def list_participations(
-    sql: Connection, after: Participation | None, limit: int
+    sql: Connection, after: Participation | None, limit: int, ahead_ms: int
 ) -> list[Participation]:
-    """List a page, from the newest round back. ``after`` is the last row of the previous page."""
+    """List a page, from the newest round back. ``after`` is the last row of the previous page.
+
+    Rounds, unlike dailies, store the queue's time, which is ``ahead_ms`` ahead of the calendar.
+    """
+    lead_ms = sa.case((rounds.c.day.is_(None), sa.literal(ahead_ms, sa.BigInteger)), else_=0)
+    opened_ms = rounds.c.opened_ms - lead_ms
     keys = _SELECT_NEWEST
     if after is not None:
         keys = keys.where(sa.tuple_(*keys.selected_columns) < (after.round, after.player))
     page = keys.subquery()
     query = (
-        sa.select(page, rounds.c.opened_ms, rounds.c.day, rooms.c.chat, chats.c.is_private)
+        sa.select(page, opened_ms, rounds.c.day, rooms.c.chat, chats.c.is_private)
         .join_from(page, rounds, rounds.c.id == page.c.round)
         .join(rooms, rooms.c.id == rounds.c.room)
         .join(chats, chats.c.id == rooms.c.chat)

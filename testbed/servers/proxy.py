@@ -119,3 +119,23 @@ class Proxy:
                     writer.write(chunk)
                     await writer.drain()
         writer.close()
+
+
+class FullPooler(Proxy):
+    """Refuses the clients beyond a limit: https://www.postgresql.org/docs/current/protocol.html."""
+
+    def __init__(self, server: Path, limit: int, code: str, message: str) -> None:
+        super().__init__(server)
+        self._limit = limit
+        fields = f"SFATAL\0C{code}\0M{message}\0\0".encode()
+        self._refusal = b"E" + (4 + len(fields)).to_bytes(4) + fields
+
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if len(self._links) < self._limit:
+            await super()._serve(reader, writer)
+            return
+        with contextlib.closing(writer):
+            await reader.read(8)
+            writer.write(b"N")  # no TLS
+            await reader.read(1_000)
+            writer.write(self._refusal)

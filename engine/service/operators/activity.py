@@ -4,11 +4,13 @@ import asyncio
 import math
 import time
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
 from engine.game.days import DAY_MS
 from engine.service.core.context import Services
+from engine.service.core.errors import SERVER_ERRORS
 from engine.store.activity import Membership, Participation, list_memberships, list_participations
 
 _PAGE_ROWS: Final = 500
@@ -94,7 +96,7 @@ async def _read_pages(services: Services, since_ms: int) -> AsyncIterator[list[P
     last_row = None
     while True:
         async with services.database.reading() as sql:
-            page = await list_participations(sql, last_row, _PAGE_ROWS)
+            page = await list_participations(sql, last_row, _PAGE_ROWS, services.clock.ahead_ms)
         if all(row.opened_ms < since_ms for row in page):
             return
         yield page
@@ -119,6 +121,7 @@ class ActivityCache:
 
     async def _refresh(self) -> None:
         started_s = time.monotonic()
-        self._activity = await count_activity(self._services)
+        with suppress(*SERVER_ERRORS):  # the views report an outage by themselves
+            self._activity = await count_activity(self._services)
         rest_s = min(_REST_FACTOR * (time.monotonic() - started_s), _MAX_REST_S)
         self._next_count_s = time.monotonic() + rest_s

@@ -49,6 +49,21 @@ async def test_groups_players_and_games_are_counted_once_in_their_periods(
     )
 
 
+async def test_round_leaves_the_figures_in_time_after_the_clock_was_set_back(
+    services: Services, pass_time: Callable[[int], None]
+) -> None:
+    pass_time(30 * DAY_MS)
+    services.clock.ahead_ms = 30 * DAY_MS
+    await play_round(Room(services), ANA)
+    await play(services, BEN)
+    pass_time(2 * DAY_MS)
+    services.clock.ahead_ms = 30 * DAY_MS
+    assert await count_activity(services) == Activity(
+        last_24_hours=Totals(groups=0, players=0, rounds=0, dailies=0),
+        last_7_days=Totals(groups=1, players=2, rounds=1, dailies=1),
+    )
+
+
 async def test_older_weeks_are_not_read_and_a_live_view_counts_once(
     services: Services,
     pass_time: Callable[[int], None],
