@@ -59,8 +59,11 @@ async def list_participations(
     return [Participation._make(row) for row in await sql.execute(query, {"limit": limit})]
 
 
-_SELECT_MEMBERSHIPS: Final = sa.select(daily_members.c.player, daily_members.c.chat).where(
-    is_in(daily_members.c.player, "players"), daily_members.c.opened_ms > sa.bindparam("since_ms")
+_SELECT_MEMBERSHIPS: Final = (
+    sa.select(daily_members.c.player, daily_members.c.chat)
+    .join(chats, chats.c.id == daily_members.c.chat)
+    .where(is_in(daily_members.c.player, "players"), ~chats.c.is_unreachable)
+    .where(daily_members.c.opened_ms > sa.bindparam("since_ms"))
 )
 
 

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 import pytest
+from sqlalchemy import update
 
 from engine.game.days import DAY_MS, HOUR_MS
 from engine.game.model import Account
@@ -10,6 +11,7 @@ from engine.service.core.context import Services
 from engine.service.daily.groups import join_group
 from engine.service.operators import activity
 from engine.service.operators.activity import Activity, ActivityCache, Totals, count_activity
+from engine.store.tables import chats
 from testbed.room import ANA, BEN, MIRA, Room, score_all
 from testbed.waiting import wait_until
 from tests.engine.service.daily.playing import play, play_from, private_chat
@@ -42,6 +44,9 @@ async def test_groups_players_and_games_are_counted_once_in_their_periods(
     await play_round(private_chat(services, BEN), BEN)
     await play_round(Room(services, -5))  # nobody guesses
     await join_group(services, Room(services, -6).location, ANA)
+    await join_group(services, Room(services, -7).location, ANA)
+    async with services.database.transaction() as sql:  # this group has removed the bot
+        await sql.execute(update(chats).where(chats.c.chat_ref == -7).values(is_unreachable=True))
     await play(services, ANA, wrong_guesses=6)
     assert await count_activity(services) == Activity(
         last_24_hours=Totals(groups=2, players=2, rounds=3, dailies=1),
