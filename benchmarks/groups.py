@@ -21,6 +21,7 @@ from benchmarks.crowd import offer
 from benchmarks.figure import Figure, compare
 from benchmarks.processes import RunBot, list_pythons, run_plain_bot, run_up
 from benchmarks.typing_group import INTERVAL_S, TypingGroup
+from engine.store.database import Database
 from testbed.fake_telegram import FakeTelegram
 
 _ROUND_TRIP_MS: Final = 100
@@ -59,11 +60,19 @@ def _compare_rates(run_count: int) -> Iterator[Figure]:
 
 
 @asynccontextmanager
-async def _open_telegram(run_bot: RunBot) -> AsyncIterator[FakeTelegram]:
-    """The fake has no rate limits, because the plain bot obeys none."""
-    async with FakeTelegram(is_unlimited=True) as telegram, run_bot(telegram):
+async def _open_telegram(run_bot: RunBot) -> AsyncIterator[tuple[FakeTelegram, Database | None]]:
+    """The fake has no rate limits, because the plain bot obeys none.
+
+    Our database tells the groups which guess to avoid: after a win, no guess gets a score.
+    """
+    async with FakeTelegram(is_unlimited=True) as telegram, run_bot(telegram) as installation:
         telegram.round_trip_ms = _ROUND_TRIP_MS
-        yield telegram
+        if installation is None:  # the plain bot never ends a round
+            yield telegram, None
+            return
+        database = Database(installation.database_url)
+        yield telegram, database
+        await database.close()
 
 
 async def _measure_rate(run_bot: RunBot) -> float:
@@ -74,8 +83,8 @@ async def _measure_rate(run_bot: RunBot) -> float:
             guess = await group.type_guess(group.chat.owner)
             await guess.answered.wait()
 
-    async with _open_telegram(run_bot) as telegram:
-        groups = await _open_groups(telegram, _GROUPS)
+    async with _open_telegram(run_bot) as (telegram, database):
+        groups = await _open_groups(telegram, database, _GROUPS)
         started_s = time.monotonic()
         await asyncio.wait_for(asyncio.gather(*map(play, groups)), 120)
         return _GROUPS * _GUESSES / (time.monotonic() - started_s)
@@ -83,8 +92,8 @@ async def _measure_rate(run_bot: RunBot) -> float:
 
 async def _measure_flood(run_bot: RunBot) -> float:
     """Return the quiet groups' p95 in seconds."""
-    async with _open_telegram(run_bot) as telegram:
-        flooded, *quiet = await _open_groups(telegram, 1 + _QUIET_GROUPS)
+    async with _open_telegram(run_bot) as (telegram, database):
+        flooded, *quiet = await _open_groups(telegram, database, 1 + _QUIET_GROUPS)
         players = cycle([telegram.user("Flooder") for _ in range(_FLOOD_RATE)])
 
         async def flood() -> None:
@@ -98,18 +107,20 @@ async def _measure_flood(run_bot: RunBot) -> float:
 async def _find_limit(run_bot: RunBot, growth: float) -> float:
     """Add groups that guess every ten seconds, until their p95 is over a second."""
     groups: list[TypingGroup] = []
-    async with _open_telegram(run_bot) as telegram:
+    async with _open_telegram(run_bot) as (telegram, database):
         count = _GROUPS
         while True:
             answered_count = len(groups)
-            groups += await _open_groups(telegram, count - answered_count)
+            groups += await _open_groups(telegram, database, count - answered_count)
             if await _measure_p95_s(groups) > _MAX_WAIT_S:
                 return answered_count
             count = round(count * growth)
 
 
-async def _open_groups(telegram: FakeTelegram, count: int) -> list[TypingGroup]:
-    groups = [TypingGroup(telegram) for _ in range(count)]
+async def _open_groups(
+    telegram: FakeTelegram, database: Database | None, count: int
+) -> list[TypingGroup]:
+    groups = [TypingGroup(telegram, database) for _ in range(count)]
     await asyncio.gather(*(group.open_round() for group in groups))
     gc.freeze()  # the fake keeps every message, and collecting would stall the schedule
     await asyncio.sleep(_WARM_UP_S)  # the first boards no longer count against a chat's burst

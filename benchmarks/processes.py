@@ -17,7 +17,7 @@ from testbed.installation import Installation, find_baseline_python
 PROCESSES: Final = {"SQLite": ("up",), "PostgreSQL": ("bot", "worker")}
 """The processes that usually run with each database."""
 
-RunBot = Callable[[FakeTelegram], AbstractAsyncContextManager[object]]
+RunBot = Callable[[FakeTelegram], AbstractAsyncContextManager[Installation | None]]
 
 
 @contextmanager

@@ -50,7 +50,7 @@ class Guess:
 class TypingGroup:
     """``database`` tells the code. Without one, a guess may be right by chance."""
 
-    def __init__(self, telegram: FakeTelegram, database: Database | None = None) -> None:
+    def __init__(self, telegram: FakeTelegram, database: Database | None) -> None:
         self.chat = telegram.supergroup("Room", telegram.user("Owner"))
         self.chat.on_text = self._read
         self.guesses: list[Guess] = []
