@@ -134,13 +134,19 @@ async def expired_round(stage: Stage) -> None:
 
 
 async def daily(stage: Stage) -> None:
-    group, _, ben = _open_group(stage)
+    """A fault may keep Ben off the group's card, but only until Ana solves the code too."""
+    group, ana, ben = _open_group(stage)
     private = stage.telegram.private(ben)
+    private_of_ana = stage.telegram.private(ana)
     await stage.prepare(group.send(ben, "/today"))
+    await stage.prepare(_press(group, ana, "Today's code"))
+    await stage.prepare(private_of_ana.send(ana, "/start today"))
     await stage.step(_press(group, ben, "Today's code"))
     await stage.step(private.send(ben, "/start today"))
     round_ = await _read_round(stage, private)
     await stage.step(private.send(ben, round_.right))
+    await stage.servers.clock.skip(60)  # longer than the gap between two edits
+    await stage.prepare(private_of_ana.send(ana, round_.right))
 
 
 async def settings(stage: Stage) -> None:

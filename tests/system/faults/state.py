@@ -16,6 +16,8 @@ _SCRATCH_KEYS: Final = (b":wake", b":held", b":tried")
 """They wake a worker, list holds that may have ended, and test whether Redis is writable."""
 _OWN_ANSWER: Final = re.compile(r"<.*> saw .*, best so far'")
 """If a board is late, an answer that it would have carried gets a message of its own."""
+_FIRST_SOLVER: Final = re.compile(r"<supergroup .*> saw .*(One of you cracked|1 guess: [^,]*$)")
+"""After a fault, a card may be out of date until the next solution."""
 _BRANDED_ID: Final = re.compile(r"\b([A-Z]{3})[0-9A-Za-z]{11}\b")
 _LONG_NUMBER: Final = re.compile(r"-?\d{8,}")
 _TIME: Final = re.compile(r"\d+:\d\d|(\s?\d+\s(h|min|s|hours?|minutes?|seconds?)\b)+")
@@ -30,7 +32,8 @@ class State:
 
     def list_differences(self, clean: State) -> list[str]:
         """Compare this with the state after a play without a fault. A toast may be missing."""
-        differences = [f"missing: {line}" for line in (clean.lines - self.lines).elements()]
+        missing = (clean.lines - self.lines).elements()
+        differences = [f"missing: {line}" for line in missing if not _FIRST_SOLVER.match(line)]
         surplus = (self.lines - clean.lines).elements()
         differences += [f"surplus: {line}" for line in surplus if not _OWN_ANSWER.fullmatch(line)]
         for toast, expected in zip(self.toasts, clean.toasts, strict=True):
