@@ -1,5 +1,7 @@
 """What a chat shows during a pause, and after it."""
 
+import re
+
 import pytest
 
 from testbed.fake_telegram import Chat, FakeTelegram, User
@@ -23,6 +25,23 @@ async def test_paused_title_has_no_time_and_the_keys_return_at_the_end_of_the_ch
         notice = await group.wait_for("resumed the game")
         await wait_until(lambda: live_boards(group)[-1].id > notice.id, "the board has moved")
         assert "Guess" in live_boards(group)[-1].labels
+
+
+@pytest.mark.parametrize(
+    ("command", "end"), [("/pause", "until an admin"), ("/pause 2h", r"until \d+:\d\d, or until")]
+)
+async def test_reveal_and_its_button_say_that_the_pause_goes_on(
+    run_bot: RunBot, group: Chat, ana: User, command: str, end: str
+) -> None:
+    async with run_bot() as bot:
+        await start_round(bot, group, ana)
+        await group.send(ana, command)
+        await group.wait_for("⏸")
+        await group.send(ana, "/endgame")
+        reveal = await group.wait_for("It was")
+        assert re.search(f"The game stays paused {end}", reveal.text)
+        press = await group.press(ana, reveal, reveal.labels[0])
+        assert "The game is paused here" in await press.answer
 
 
 async def test_private_chat_never_mentions_an_admin(

@@ -125,6 +125,7 @@ async def ended_round(stage: Stage) -> None:
     await _prepare_round(stage, group)
     await stage.step(group.send(ana, "/endgame"))
     await stage.wait(5)
+    await stage.step(group.send(ana, "/pause"))
 
 
 async def expired_round(stage: Stage) -> None:
@@ -178,6 +179,13 @@ async def pause(stage: Stage) -> None:
     await stage.step(group.send(ana, "/pause"))
     await stage.step(group.send(ben, round_.wrong))
     await stage.step(group.send(ana, "/resume"))
+
+
+async def paused_end(stage: Stage) -> None:
+    group, ana, _ = _open_group(stage)
+    await _prepare_round(stage, group)
+    await stage.prepare(group.send(ana, "/pause"))
+    await stage.step(group.send(ana, "/endgame"))
 
 
 async def forum_pause(stage: Stage) -> None:
@@ -238,6 +246,7 @@ ACTIONS: Final[dict[str, Action]] = {
     "language": language,
     "pause": pause,
     "timed-pause": timed_pause,
+    "paused-end": paused_end,
     "forum-pause": forum_pause,
     "migration": migration,
     "read-only": read_only_chat,
