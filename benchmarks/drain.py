@@ -45,5 +45,5 @@ def _run_in_turns(scenario: str, run_count: int) -> dict[str, list[Result]]:
 def _run(queue: str, scenario: str) -> Result:
     with open_valkey() as url:
         command = [sys.executable, "-m", "benchmarks.queues", queue, scenario, url]
-        output = subprocess.check_output(command)  # noqa: S603 - our own program
+        output = subprocess.check_output(command)
     return Result(**json.loads(output.splitlines()[-1]))

@@ -1,11 +1,10 @@
 """Sets up a benchmark's processes and reads their resource usage."""
 
 import asyncio
-import os
 import sys
 import tempfile
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, suppress
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -16,8 +15,6 @@ from testbed.installation import Installation, find_baseline_python
 
 PROCESSES: Final = {"SQLite": ("up",), "PostgreSQL": ("bot", "worker")}
 """The processes that usually run with each database."""
-
-RunBot = Callable[[FakeTelegram], AbstractAsyncContextManager[Installation | None]]
 
 
 @contextmanager
@@ -48,19 +45,6 @@ async def run_up(python: str, database: str, telegram: FakeTelegram) -> AsyncIte
         await installation.start("up")
         yield installation
         installation.kill("up")  # a shutdown would first send the answers that wait
-
-
-@asynccontextmanager
-async def run_plain_bot(telegram: FakeTelegram) -> AsyncIterator[None]:
-    environment = os.environ | {"TELEGRAM_API": telegram.url, "TELEGRAM_TOKEN": telegram.token}
-    command = (sys.executable, "-m", "benchmarks.plain_bot")
-    with tempfile.TemporaryDirectory(prefix="codemojex-bench-") as home:
-        bot = await asyncio.create_subprocess_exec(*command, cwd=home, env=environment)
-        try:
-            yield
-        finally:
-            bot.kill()
-            await bot.wait()
 
 
 def find_pids(installation: Installation) -> dict[str, int]:

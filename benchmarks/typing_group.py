@@ -58,6 +58,7 @@ class TypingGroup:
         self._unanswered: list[Guess] = []
         self._keys: list[str] = []
         self._code = ""
+        self._tried: set[tuple[str, ...]] = set()
 
     async def open_round(self) -> None:
         command = await self.chat.send(self.chat.owner, NEW_GAME)
@@ -71,10 +72,18 @@ class TypingGroup:
             round_ = await read_known_round(self._database, self.chat)
             self._code = "".join(round_.theme.emoji_of(round_.secret))
 
+    def draw_wrong_guess(self) -> tuple[str, ...]:
+        """Return the emoji of a wrong guess that this group has not tried yet."""
+        while True:
+            guess = tuple(random.sample(self._keys, _PLACES))
+            if guess not in self._tried and "".join(guess) != self._code:
+                self._tried.add(guess)
+                return guess
+
     async def type_guess(self, player: User, *, is_right: bool = False) -> Guess:
         emoji = self._code
-        while emoji == self._code and not is_right:
-            emoji = "".join(random.sample(self._keys, _PLACES))
+        if not is_right:
+            emoji = "".join(self.draw_wrong_guess())
         guess = Guess(emoji, is_right)
         self.guesses.append(guess)
         self._unanswered.append(guess)
