@@ -1,4 +1,4 @@
-"""How soon a card shows a solver, and whether its edits delay games. Rate limits are simulated."""
+"""Whether the edits of the daily's cards delay guesses. Rate limits are simulated."""
 
 import asyncio
 import sys
@@ -25,6 +25,8 @@ _SOLVERS: Final = 20
 _MANY_GROUPS: Final = 200
 _GUESS_GAP_S: Final = 5
 """Between two guesses in one group. Faster guesses wait for the group's rate limit anyway."""
+_CARD_TIMEOUT_MS: Final = 90_000
+"""A card waits during a lively round, and for up to a minute afterwards."""
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
@@ -35,25 +37,14 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
 async def _play(database: str) -> list[Figure]:
     async with FakeTelegram() as telegram, run_up(sys.executable, database, telegram) as running:
         bot = load_settings().model_copy(update={"database_url": SecretStr(running.database_url)})
-        first_s = await _time_first_solver(bot, telegram)
         own_s = await _time_own_guesses(bot, telegram)
         calm_s, beside_s = await _time_other_chats(bot, telegram)
         telegram.assert_clean()
     other_chats = f"other chats beside a solver of {_MANY_GROUPS} groups, p95, {database}"
     return [
-        Figure(f"first solver on the card, {database}", first_s, "s", aim="5"),
-        Figure(f"guess while {_SOLVERS} members solve, slowest, {database}", own_s, "s", aim="0.5"),
-        compare(other_chats, "s", [beside_s], "without the solver", [calm_s], aim="0.5"),
+        Figure(f"guess while {_SOLVERS} members solve, slowest, {database}", own_s, "s"),
+        compare(other_chats, "s", [beside_s], "without the solver", [calm_s]),
     ]
-
-
-async def _time_first_solver(bot: Settings, telegram: FakeTelegram) -> float:
-    card = await _ask_for_card(telegram.supergroup("Quiet", telegram.user("Ana")))
-    await solve_from_card(bot, card, card.chat.owner, wrong_guesses=0)
-    await card.chat.wait_for("One of you")
-    private = telegram.private(card.chat.owner).messages.values()
-    solved_ms = max(message.sent_ms for message in private if message.sender is card.chat.owner)
-    return (card.edited_ms - solved_ms) / 1_000
 
 
 async def _time_own_guesses(bot: Settings, telegram: FakeTelegram) -> float:
@@ -66,8 +57,9 @@ async def _time_own_guesses(bot: Settings, telegram: FakeTelegram) -> float:
     guessing = asyncio.create_task(_time_guesses([(group, wrong)], count=15))
     for member in members:
         await asyncio.gather(solve_from_card(bot, card, member, wrong_guesses=0), asyncio.sleep(3))
-    await group.wait_for(f"{_SOLVERS} of you")
-    return max(await guessing)
+    waits_s = await guessing
+    await group.wait_for(f"{_SOLVERS} of you", timeout_ms=_CARD_TIMEOUT_MS)
+    return max(waits_s)
 
 
 async def _time_other_chats(bot: Settings, telegram: FakeTelegram) -> tuple[float, float]:

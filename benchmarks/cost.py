@@ -41,7 +41,6 @@ _STATEMENT: Final = re.compile(r"LOG:  (?:statement|execute \S+): (?!BEGIN|COMMI
 class _Metric:
     name: str
     unit: str
-    aim: str = ""
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
@@ -56,9 +55,9 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
     for metric, samples in current.samples.items():
         if baselines and metric in baselines[0].samples:
             others = baselines[0].samples[metric]
-            yield compare(metric.name, metric.unit, samples, "baseline", others, aim=metric.aim)
+            yield compare(metric.name, metric.unit, samples, "baseline", others)
         else:
-            yield Figure(metric.name, median(samples), metric.unit, aim=metric.aim)
+            yield Figure(metric.name, median(samples), metric.unit)
 
 
 async def _play(installations: Sequence[Installation], *, is_quick: bool) -> list[_Version]:
@@ -148,9 +147,9 @@ class _Version:
         """Count each guess alone, so that the median leaves out background work."""
         await self._set_log_statement("all")
         for player in self._players:
-            async with self._count_calls("a typed guess", sql_aim="8", redis_aim="10"):
+            async with self._count_calls("a typed guess"):
                 await _wait_for_answer(player.chat, player.type_guess())
-            async with self._count_calls("a tapped guess", sql_aim="10", redis_aim="20"):
+            async with self._count_calls("a tapped guess"):
                 await _wait_for_answer(player.chat, player.tap_guess())
             self._guesses += 2
         await self._set_log_statement("none")
@@ -182,7 +181,7 @@ class _Version:
         self.samples[_Metric(f"CPU of {name}", "ms")].append(per_guess_ms)
 
     @asynccontextmanager
-    async def _count_calls(self, name: str, sql_aim: str, redis_aim: str) -> AsyncIterator[None]:
+    async def _count_calls(self, name: str) -> AsyncIterator[None]:
         """Count statements without BEGIN and COMMIT. A Redis pipeline is a single call."""
         with self._installation.postgres.log.open() as log:
             log.read()
@@ -192,8 +191,8 @@ class _Version:
             after = await self._redis.info("stats")
             statements = len(_STATEMENT.findall(log.read()))
         calls = after["total_reads_processed"] - before["total_reads_processed"]
-        self.samples[_Metric(f"SQL statements of {name}", "", sql_aim)].append(statements)
-        self.samples[_Metric(f"Redis calls of {name}", "", redis_aim)].append(calls - 1)  # INFO
+        self.samples[_Metric(f"SQL statements of {name}", "")].append(statements)
+        self.samples[_Metric(f"Redis calls of {name}", "")].append(calls - 1)  # INFO
 
     async def _set_log_statement(self, value: str) -> None:
         async with self._database.autocommit() as sql:

@@ -17,20 +17,20 @@ from benchmarks.queues import QUEUES, Result
 def measure(*, is_quick: bool) -> Iterator[Figure]:
     run_count = 1 if is_quick else 5
     runs = _run_in_turns("empty", run_count)
-    yield from _compare("empty jobs of 1,000 tenants", "jobs/s", runs, "jobs_per_s", aim="3x")
+    yield from _compare("empty jobs of 1,000 tenants", "jobs/s", runs, "jobs_per_s")
     runs = _run_in_turns("import", run_count)
-    yield from _compare("3,000 jobs of 20 ms", "jobs/s", runs, "jobs_per_s", aim="0.9x")
-    yield from _compare("two small tenants behind them", "ms", runs, "late_ms", aim="0.05x")
+    yield from _compare("3,000 jobs of 20 ms", "jobs/s", runs, "jobs_per_s")
+    yield from _compare("two small tenants behind them", "ms", runs, "late_ms")
     for queue in QUEUES:
         served = _run(queue, "hang").late_count
         yield Figure(f"{queue}: tenants served beside 100 jobs that hang", served, "of 20")
 
 
 def _compare(
-    what: str, unit: str, runs: Mapping[str, Sequence[Result]], field: str, aim: str
+    what: str, unit: str, runs: Mapping[str, Sequence[Result]], field: str
 ) -> Iterator[Figure]:
     values = {queue: list(map(attrgetter(field), results)) for queue, results in runs.items()}
-    yield compare(what, unit, values["lanes"], "dramatiq", values["dramatiq"], aim=aim)
+    yield compare(what, unit, values["lanes"], "dramatiq", values["dramatiq"])
     yield compare(what, unit, values["lanes"], "saq", values["saq"])
 
 

@@ -12,7 +12,10 @@ from bot.runtime.valkey import EmbeddedValkey
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """A median and its ratio to the baseline named in ``beside``."""
+    """A measured value, and its ratio to the baseline named in ``beside``.
+
+    ``aim`` is what docs/reliability.md promises, in words such as "at most 10 s".
+    """
 
     what: str
     value: float
@@ -23,10 +26,9 @@ class Figure:
 
     def __str__(self) -> str:
         times = "" if self.ratio is None else f"{self.ratio:.2f}x {self.beside}"
-        aim = f"[{self.aim}]" if self.aim else ""
-        return (
-            f"{self.what:58} {round_figure(self.value):>8} {self.unit:8} {times:36} {aim}".rstrip()
-        )
+        aim = f"(promised: {self.aim})" if self.aim else ""
+        notes = f"{times} {aim}".strip()
+        return f"{self.what:58} {round_figure(self.value):>8} {self.unit:8} {notes}".rstrip()
 
 
 def compare(
