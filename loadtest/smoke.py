@@ -1,0 +1,49 @@
+"""``make smoke``: runs one short flood through to its report, and judges only its counts.
+
+The load test's own verdict depends on timing, so a slow machine could change it.
+"""
+
+import json
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+from typing import Final
+
+from loadtest.__main__ import main
+
+_FLOOD: Final = "--scenario guesses --rooms 10 --rate 50 --duration 3"
+"""So few guesses fit into the lanes all at once, so even a slow bot must not refuse any."""
+
+
+def find_problems(folder: Path) -> list[str]:
+    """Return what is wrong with the report of one run: missing files, or lost guesses."""
+    names = ("results.json", "flood.png", "report.html")
+    missing = [f"{name} is missing" for name in names if not (folder / name).exists()]
+    if missing:
+        return missing
+    (run,) = json.loads((folder / "results.json").read_text())["runs"]
+    audit = run["measured"]["audit"]
+    if not audit["accepted"] or not run["flood"]["offered"]:
+        return ["the flood did not reach the bot"]
+    counts = {
+        "accepted but never scored": audit["unscored"],
+        "miscounted": audit["miscounted"],
+        "of the flood lost or refused": run["flood"]["refused"],
+        "unanswered": sum(not guess["is_answered"] for guess in run["measured"]["guesses"]),
+    }
+    return [f"guesses {fate}: {count}" for fate, count in counts.items() if count]
+
+
+def _check() -> None:
+    folder = Path(tempfile.mkdtemp(prefix="codemojex-smoke-"))  # holds no earlier report
+    main([*_FLOOD.split(), "--out", str(folder)])
+    problems = find_problems(folder)
+    if problems:
+        sys.exit(f"smoke: {'; '.join(problems)}. See the logs in {folder}")
+    shutil.rmtree(folder)
+    sys.stdout.write("smoke: passed, because no guess was lost. Timings don't count here.\n")
+
+
+if __name__ == "__main__":
+    _check()
