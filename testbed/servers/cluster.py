@@ -77,24 +77,14 @@ class Cluster:
         self._wait_for_all(lambda _: self.find_primary(tag) == target)
 
     def kill_primary(self, tag: str) -> None:
-        os.kill(self._remove_primary(tag), signal.SIGKILL)
-
-    def freeze_primary(self, tag: str) -> None:
-        """Stop a primary without closing its connections, as a power cut does."""
-        pid = self._remove_primary(tag)
-        os.kill(pid, signal.SIGSTOP)
-        self._stack.callback(os.kill, pid, signal.SIGKILL)
+        node = self._nodes.pop(self.find_primary(tag))
+        assert node.pid is not None
+        os.kill(node.pid, signal.SIGKILL)
 
     def execute(self, port: int, *command: str | int) -> Any:
         client: Any = Redis.from_url(self._nodes[port].url, decode_responses=True)
         with client:
             return client.execute_command(*command)
-
-    def _remove_primary(self, tag: str) -> int:
-        """Forget the primary of a hash tag, and return its process id."""
-        pid = self._nodes.pop(self.find_primary(tag)).pid
-        assert pid is not None
-        return pid
 
     def _start_node(self, stack: contextlib.ExitStack) -> None:
         """Start a node, and introduce it to the earlier nodes. The first nodes get the slots."""
