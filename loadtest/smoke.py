@@ -13,7 +13,7 @@ from typing import Final
 from loadtest.__main__ import main
 
 _FLOOD: Final = "--scenario guesses --rooms 10 --rate 50 --duration 3"
-"""So few guesses fit into the lanes all at once, so even a slow bot must not refuse any."""
+"""The lanes can hold this whole flood, so even a slow bot must not refuse a guess."""
 
 
 def find_problems(folder: Path) -> list[str]:

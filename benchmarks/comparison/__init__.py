@@ -1,1 +1,1 @@
-"""Why not just write a plain bot? ``table.py`` runs the ``rows.py`` on each of the ``bots.py``."""
+"""Compares Codemojex with two plain bots. Start reading at ``table.py``."""

@@ -73,7 +73,7 @@ GENERATOR_LIMIT: Final = Cell("generator's limit")
 
 
 async def measure_typing(bot: RunningBot, plan: Plan) -> Cell:
-    """Measure the typed guesses that are answered a second, in the steady state."""
+    """Measure how many typed guesses a second are answered, in the steady state."""
     opening_ends_s = time.monotonic() + plan.opening_s
     groups = await _open_groups(bot, plan.in_flight)
     while time.monotonic() < opening_ends_s and len(groups) < _MAX_GROUPS:
@@ -92,12 +92,13 @@ async def measure_typing(bot: RunningBot, plan: Plan) -> Cell:
 
 
 async def measure_presses(bot: RunningBot, plan: Plan) -> Cell:
-    """Measure the presses that get the right toast a second. Each group has one player."""
+    """Measure how many presses a second get the right toast. Each group has one player."""
     tappers = [_Tapper(group) for group in await _open_groups(bot, plan.in_flight)]
     # *Guess* costs more than an emoji, so keep the players from pressing it all at once.
     head_starts = cycle(range(PRESSES_PER_GUESS))
     await asyncio.gather(*(tapper.press(next(head_starts)) for tapper in tappers))
-    return await _measure_rate([each.press for each in tappers], plan.warm_up_s, plan.measure_s)
+    players = [tapper.press for tapper in tappers]
+    return await _measure_rate(players, plan.warm_up_s, plan.measure_s)
 
 
 async def measure_wait(bot: RunningBot, plan: Plan, flood_rate: int = 0) -> Cell:
@@ -190,7 +191,7 @@ class _Generator:
             self._lags_s.append(time.monotonic() - due_s)
 
     def is_overloaded(self) -> bool:
-        """Whether it has needed a whole core, or has got too little of one to be on time."""
+        """Whether this process has used almost a whole core, or its timers have run late."""
         cpu_share = (time.process_time() - self._began_cpu_s) / (time.monotonic() - self._began_s)
         return cpu_share > _MAX_CPU_SHARE or fmean(self._lags_s) > _MAX_LAG_S
 

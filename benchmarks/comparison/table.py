@@ -29,6 +29,8 @@ from bot.errors import ProgramError
 
 @dataclass(frozen=True, slots=True)
 class Row:
+    """A row of the table. ``measure`` returns its cell for one bot."""
+
     title: str
     measure: Callable[[RunningBot, Plan], Coroutine[None, None, Cell]]
 
@@ -51,7 +53,7 @@ Each bot is one process that polls, on SQLite. Each call to Telegram takes {roun
 Rates: {plan.in_flight} players act at once. Polling delivers at most 1,000 updates a second.
 Waits: the p95 of {plan.quiet_groups} groups that each guess every {interval_s} s.
 Floods: from one room, for {flood_s:g} s. Codemojex merges its answers, and may shed its excess.
-Kills: {plan.kills}, at {plan.kill_rate:.0f} guesses a second. A lost guess is never stored.
+Kills: {plan.kills} in all, at {plan.kill_rate:.0f} guesses a second. Lost means never stored.
 The plain bots store each guess, and show the board. They leave out Telegram's rate limits,
 turns among chats, marks, deadlines, pauses, bans and translations. Their drafts are in memory.
 Each figure is one run, so small differences are noise."""
@@ -82,7 +84,10 @@ def print_comparison(*, is_quick: bool) -> None:
 
 
 class Comparison:
-    """The bots take turns, because the speed of a shared machine drifts within minutes."""
+    """Measures the cells of the table, and prints them.
+
+    The bots take turns, because the speed of a shared machine drifts within minutes.
+    """
 
     def __init__(self, bots: Sequence[Bot], plan: Plan) -> None:
         self.failures: list[str] = []
