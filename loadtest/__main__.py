@@ -8,7 +8,7 @@ from bot.errors import ProgramError
 from loadtest.options import Options, UsageError, parse_options
 from loadtest.verdict import Status
 
-_EXIT_CODES: Final = {Status.PASS: 0, Status.FAIL: 1, Status.INCONCLUSIVE: 3}
+EXIT_CODES: Final = {Status.PASS: 0, Status.FAIL: 1, Status.INCONCLUSIVE: 3}
 
 
 def _run(options: Options) -> int:
@@ -29,7 +29,7 @@ def _run(options: Options) -> int:
     finally:
         if report.results:
             report.finish()
-    return _EXIT_CODES[report.verdict]
+    return EXIT_CODES[report.verdict]
 
 
 def main(arguments: list[str]) -> int:

@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from loadtest.__main__ import main
+from loadtest.__main__ import EXIT_CODES, main
 
 _FLOOD: Final = "--scenario guesses --rooms 10 --rate 50 --duration 3"
 """The lanes can hold this whole flood, so even a slow bot must not refuse a guess."""
@@ -37,8 +37,10 @@ def find_problems(folder: Path) -> list[str]:
 
 def _check() -> None:
     folder = Path(tempfile.mkdtemp(prefix="codemojex-smoke-"))  # holds no earlier report
-    main([*_FLOOD.split(), "--out", str(folder)])
+    exit_code = main([*_FLOOD.split(), "--out", str(folder)])
     problems = find_problems(folder)
+    if exit_code not in EXIT_CODES.values():
+        problems.append("the load test ended without a verdict")
     if problems:
         sys.exit(f"smoke: {'; '.join(problems)}. See the logs in {folder}")
     shutil.rmtree(folder)

@@ -14,9 +14,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, TypeVar
 
+from pydantic_core import to_json
+
 from benchmarks.plain import game
 from bot.errors import ProgramError
 from bot.runtime.valkey import EmbeddedValkey, end_with_this_process
+from bot.web.server import raise_file_limit
 from engine.store.database import Database
 from testbed.fake_telegram import FakeTelegram
 from testbed.installation import find_baseline_python
@@ -108,8 +111,7 @@ class RunningBot:
         try:
             while not task.done():
                 await asyncio.wait([task], timeout=0.5)
-                if self._process.poll() is not None:
-                    raise BotFailedError(self._bot, "crashed", self._log)
+                self._check_alive()
                 if self._count_answers() > answers:
                     answers = self._count_answers()
                     answered_s = time.monotonic()
@@ -121,6 +123,7 @@ class RunningBot:
 
     def kill_and_restart(self) -> None:
         """Kill the process with SIGKILL, and start another on the same data."""
+        self._check_alive()
         self._kill()
         self._process = self._start()
 
@@ -148,6 +151,10 @@ class RunningBot:
                 start_new_session=True,
             )
 
+    def _check_alive(self) -> None:
+        if self._process.poll() is not None:
+            raise BotFailedError(self._bot, "crashed", self._log)
+
     def _kill(self) -> None:
         self._process.kill()
         self._process.communicate()
@@ -159,6 +166,7 @@ class RunningBot:
 @asynccontextmanager
 async def run_bot(bot: Bot) -> AsyncIterator[RunningBot]:
     """Start a bot on fresh data. Telegram has no rate limits, because the plain bots obey none."""
+    raise_file_limit()  # macOS allows 256 files, which is fewer than a bot's connections
     async with AsyncExitStack() as stack:
         gc.disable()  # the fake keeps every message, and collecting would stall the schedule
         stack.callback(gc.enable)
@@ -166,6 +174,7 @@ async def run_bot(bot: Bot) -> AsyncIterator[RunningBot]:
         valkey = stack.enter_context(EmbeddedValkey(home / "valkey"))
         telegram = await stack.enter_async_context(FakeTelegram(is_unlimited=True))
         telegram.round_trip_ms = ROUND_TRIP_MS
+        telegram.encode_response = to_json  # the default would add 8 ms to a poll of presses
         running = RunningBot(bot, telegram, home, valkey.url)
         stack.push_async_callback(running.close)
         yield running

@@ -149,7 +149,7 @@ async def count_lost_guesses(bot: RunningBot, plan: Plan) -> Cell:
         await asyncio.gather(*map(_guess_and_wait, groups))
     sent = sum(len(group.guesses) for group in groups)
     lost = sent - bot.count_stored_guesses()
-    return Cell(str(lost), lost)
+    return Cell(f"{lost} of {sent:,}", lost)
 
 
 class _Tapper:
@@ -171,7 +171,7 @@ class _Tapper:
             if label != "Guess":
                 self._draft += label
             press = await chat.press(chat.owner, live_boards(chat)[-1], label)
-            toast = await asyncio.shield(press.answer)  # the bot may answer after we have stopped
+            toast = await press.answer
             if self._draft not in toast:
                 await asyncio.Event().wait()
 
@@ -201,14 +201,15 @@ async def _measure_rate(
 ) -> Cell:
     """Measure the answers a second, while each player acts again as soon as it has its answer."""
     answers = 0
+    is_over = asyncio.Event()
 
     async def repeat(act: Callable[[], Awaitable[None]]) -> None:
         nonlocal answers
-        while True:
+        while not is_over.is_set():
             await act()
             answers += 1
 
-    async with _running(map(repeat, players)):
+    async with _running(map(repeat, players)) as playing:
         await asyncio.sleep(warm_up_s)
         answers = 0
         began_s = time.monotonic()
@@ -216,7 +217,10 @@ async def _measure_rate(
         async with _running([generator.watch()]):
             await asyncio.sleep(measure_s)
         rate = answers / (time.monotonic() - began_s)
-    if generator.is_overloaded():
+        is_overloaded = generator.is_overloaded()
+        is_over.set()
+        await asyncio.wait(playing)  # a bot that has left a player unanswered gets no figure
+    if is_overloaded:
         return GENERATOR_LIMIT
     return Cell(f"{rate:,.0f}", rate)
 

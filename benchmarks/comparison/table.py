@@ -50,14 +50,18 @@ _RUNS: Final = ((PRESSES, TYPING), (ALONE, _FLOOD), (_KILLS, _BIG_FLOOD))
 """The rows that share a process. The row that may leave a backlog comes last."""
 _NOTES: Final = """\
 Each bot is one process that polls, on SQLite. Each call to Telegram takes {round_trip_ms} ms.
+Codemojex also has a Valkey server, which the kills leave running.
 Rates: {plan.in_flight} players act at once. Polling delivers at most 1,000 updates a second.
 Waits: the p95 of {plan.quiet_groups} groups that each guess every {interval_s} s.
 Floods: from one room, for {flood_s:g} s. Codemojex merges its answers, and may shed its excess.
 Kills: {plan.kills} in all, at {plan.kill_rate:.0f} guesses a second. Lost means never stored.
 The plain bots store each guess, and show the board. They leave out Telegram's rate limits,
 turns among chats, marks, deadlines, pauses, bans and translations. Their drafts are in memory.
+Each has the fastest settings that we found for its library: see benchmarks/plain.
 Each figure is one run, so small differences are noise."""
 _MINUTES_PER_BOT: Final = 3.3
+_ASSUMED_CAPACITY: Final = 40
+"""Guesses a second of a bot whose rate is unknown. The slowest bot answers about 100."""
 
 
 def print_comparison(*, is_quick: bool) -> None:
@@ -136,10 +140,11 @@ class Comparison:
 
     def _record(self, bot: Bot, row: Row, cell: Cell) -> None:
         self._columns[bot.name][row] = cell
-        if row is TYPING and cell.value:  # the kills must stay below every bot's capacity
-            self._plan = replace(self._plan, kill_rate=min(self._plan.kill_rate, cell.value / 2))
+        if row is TYPING:  # the kills must stay below every bot's capacity
+            capacity = cell.value or _ASSUMED_CAPACITY
+            self._plan = replace(self._plan, kill_rate=min(self._plan.kill_rate, capacity / 2))
         if row is _KILLS and bot is CODEMOJEX and cell.value:
-            self.failures.append(f"Codemojex lost {cell.text} of its guesses. That is a bug.")
+            self.failures.append(f"Codemojex lost {cell.text} guesses. That is a bug.")
         done = sum(map(len, self._columns.values()))
         minutes, seconds = divmod(round(time.monotonic() - self._began_s), 60)
         progress = f"{minutes:2}:{seconds:02} [{done:2}/{len(_ROWS) * len(self._bots)}]"
