@@ -17,7 +17,7 @@ from benchmarks.typing_group import INTERVAL_S, Guess, TypingGroup
 from testbed.rounds import live_boards
 
 _FLOODERS: Final = 300
-_MAX_GROUPS: Final = 3_000
+_MAX_GROUPS: Final = 2_000
 _MAX_CPU_SHARE: Final = 0.9
 _MAX_LAG_S: Final = 0.025
 """A quarter of a round trip. A generator that is later than this on average distorts the calls."""
@@ -29,7 +29,7 @@ class Plan:
     """The size of the measurements.
 
     Attributes:
-        opening_s: how long to open groups for typed guesses. A faster bot gets more of them, so
+        opening_s: how long to add groups for typed guesses. A faster bot gets more of them, so
             that no group reaches its limit of 20 messages a minute.
         in_flight: how many guesses or presses await their answers at any time.
         steady_after_s: the warm-up for typed guesses. Codemojex deletes a board ten seconds after
@@ -38,10 +38,10 @@ class Plan:
         kill_rate: typed guesses a second before a kill.
     """
 
-    opening_s: float = 15
+    opening_s: float = 10
     in_flight: int = 600
     quiet_groups: int = 100
-    steady_after_s: float = 14
+    steady_after_s: float = 20
     warm_up_s: float = 3
     measure_s: float = 15
     patience_s: float = 10
@@ -74,10 +74,10 @@ GENERATOR_LIMIT: Final = Cell("generator's limit")
 
 async def measure_typing(bot: RunningBot, plan: Plan) -> Cell:
     """Measure how many typed guesses a second are answered, in the steady state."""
-    opening_ends_s = time.monotonic() + plan.opening_s
     groups = await _open_groups(bot, plan.in_flight)
+    opening_ends_s = time.monotonic() + plan.opening_s
     while time.monotonic() < opening_ends_s and len(groups) < _MAX_GROUPS:
-        groups += await _open_groups(bot, plan.in_flight // 2)
+        groups += await _open_groups(bot, plan.in_flight // 3)
     # A group's answers alternate between an edit and a new board. Start half of them with each.
     await asyncio.gather(*map(_guess_and_wait, groups[::2]))
     resting = deque(groups)
