@@ -88,6 +88,12 @@ class _ChatCheck:
         self._bot = bot
 
     async def run(self, chat_id: int, topic: int | None) -> None:
+        """Check the token, then the chat. Follow a group that has become a supergroup.
+
+        Raises:
+            UnknownTokenError: Telegram rejects the token.
+            _StepFailedError: a call failed, and the report has the reason.
+        """
         with self._step("check the token"):
             try:
                 await self._bot.initialize()

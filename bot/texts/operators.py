@@ -23,10 +23,12 @@ def format_age(age_ms: int) -> str:
 
 
 def format_time(at_ms: int) -> str:
+    """Format a Unix time like ``2026-01-31 09:05:00 UTC``."""
     return datetime.fromtimestamp(at_ms / 1_000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
 
 
 def format_count(count: int, singular: str, plural: str) -> str:
+    """Format a count with its English noun, like ``1 room`` or ``1,200 rooms``."""
     return f"{count:,} {singular if count == 1 else plural}"
 
 

@@ -60,6 +60,7 @@ TRANSLATIONS: Final[Mapping[str, Sentences]] = _read_translations()
 
 @cache
 def get_locale(language: str) -> Locale:
+    """Return Babel's locale for a language tag like ``en`` or ``pt-BR``."""
     return Locale.parse(language, sep="-")
 
 

@@ -21,6 +21,7 @@ class Asset:
         self._media_type = media_type
 
     def respond(self, request: Request, headers: Mapping[str, str]) -> Response:
+        """Respond with the content and ``headers``, using gzip if the request accepts it."""
         headers = {**headers, "vary": "accept-encoding"}
         content = self._content
         if "gzip" in request.headers.get("accept-encoding", ""):

@@ -27,6 +27,7 @@ Rows = list[list[InlineKeyboardButton]]
 def build_menu_keyboard(
     translator: Translator, page: MenuPage, view: SettingsView
 ) -> InlineKeyboardMarkup:
+    """Build the buttons of a settings page. Every page but the main one ends with *Back*."""
     if page.setting is None:
         return InlineKeyboardMarkup(_build_main_page(translator, view))
     rows = _build_page(translator, page.setting, page, view)

@@ -59,14 +59,17 @@ def classify(
 
 
 def is_content_rejected(error: TelegramError) -> bool:
+    """Return whether the error is a ``BadRequest`` that doesn't blame the chat or the topic."""
     return isinstance(error, BadRequest) and not _has_any(error, _TOPIC_GONE + _CHAT_GONE)
 
 
 def is_message_gone(error: BadRequest) -> bool:
+    """Return whether an edit failed because its message is missing or can't be edited."""
     return _has_any(error, _MESSAGE_GONE)
 
 
 def is_unmodified(error: BadRequest) -> bool:
+    """Return whether an edit failed only because the message already has this content."""
     return _has_any(error, ("not modified",))
 
 

@@ -64,6 +64,14 @@ async def _count_waiting_by_room(services: Services, query: ActionQuery) -> dict
 
 
 async def run_action(services: Services, operator: Operator, form: ActionForm) -> None:
+    """Apply a confirmed action to the form's rooms. A failure doesn't undo earlier rooms.
+
+    A drain without a player also drops waiting updates.
+
+    Raises:
+        HTTPException: 400 if the form for limits is empty, 404 if none of the rooms exists any
+            more. Actions on dead letters don't need their rooms to exist.
+    """
     match form.verb:
         case Verb.PAUSE | Verb.RESUME:
             is_paused = form.verb is Verb.PAUSE

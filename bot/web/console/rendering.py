@@ -38,6 +38,7 @@ def place_points(history: list[Point], current: float, min_top: float) -> list[t
 
 @cache
 def load_templates() -> Environment:
+    """Build the console's Jinja environment. It escapes HTML, and fails on undefined names."""
     templates = Environment(
         loader=PackageLoader("bot.web.console"),
         autoescape=True,

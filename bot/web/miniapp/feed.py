@@ -59,6 +59,10 @@ class _WatchedRoom:
         self._encoded: dict[int, bytes] = {}  # states by the number of guesses that they leave out
 
     def update(self, view: RoomView) -> None:
+        """Replace the snapshot, and merge its guesses with those known of the same round.
+
+        Call ``wake_readers`` to announce the change.
+        """
         round_id = view.round.id if view.round else None
         if round_id != self.round_id:
             self.round_id = round_id
@@ -71,6 +75,7 @@ class _WatchedRoom:
         self._encoded.clear()
 
     async def wake_readers(self) -> None:
+        """Set every reader's ``has_update``, yielding to the event loop between batches."""
         for number, reader in enumerate(list(self.readers), start=1):
             reader.has_update.set()
             if number % _WAKE_BATCH_SIZE == 0:
