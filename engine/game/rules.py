@@ -32,6 +32,7 @@ class Size:
 
     @property
     def full_score(self) -> int:
+        """The points of a winning guess, which has every emoji in its place."""
         return FULL_PLACE * self.places
 
 
@@ -47,6 +48,7 @@ ALL_SIZES: Final[Mapping[str, Size]] = {**SIZES, DAILY.name: DAILY}
 
 
 def find_size(places: int) -> Size:
+    """Return the size in ``SIZES`` whose code has this length. There must be one."""
     return next(size for size in SIZES.values() if size.places == places)
 
 
@@ -121,10 +123,15 @@ class Draw:
 
     @property
     def seal(self) -> str:
+        """The hash with which players can check afterwards that the secret never changed."""
         return compute_seal(self.secret, self.nonce)
 
 
 def draw(theme: Theme, size: Size, rng: random.Random) -> Draw:
+    """Pick a keyboard from the theme, a secret from the keyboard, and a 128-bit nonce.
+
+    Neither the keyboard nor the secret repeats an emoji.
+    """
     keyboard = tuple(rng.sample(theme.emoji_ids, size.emoji))
     secret = tuple(rng.sample(keyboard, size.places))
     return Draw(theme, keyboard, secret, f"{rng.getrandbits(128):032x}")

@@ -48,6 +48,7 @@ def find_offset_minutes(info: ZoneInfo, time_ms: int) -> int:
 
 
 def list_offsets(now_ms: int) -> set[int]:
+    """Return the offered zones' current offsets from UTC, in minutes from 0 to 1439."""
     return {find_offset_minutes(zone.info, now_ms) for zone in list_zones(now_ms)}
 
 

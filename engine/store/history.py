@@ -14,6 +14,10 @@ from engine.store.tables import chats, history, rooms
 async def save_action(
     sql: Connection, action_id: ActionId, at_ms: int, operator: Operator, action: Action
 ) -> None:
+    """Add an operator's action to the history, unless ``action_id`` is stored already.
+
+    The action's ``before`` and ``after`` must be serializable as JSON.
+    """
     row = {
         "id": action_id,
         "at_ms": at_ms,
@@ -48,6 +52,7 @@ async def list_actions(
 
 
 async def has_action_since(sql: Connection, targets: list[str], since_ms: int) -> bool:
+    """Whether an operator acted on any of the targets at or after ``since_ms``."""
     query = sa.select(history.c.id).where(
         history.c.target.in_(targets), history.c.at_ms >= since_ms
     )

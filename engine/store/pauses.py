@@ -39,6 +39,7 @@ async def _update(sql: Connection, scope: PauseScope, *conditions: Any, **values
 
 
 async def save(sql: Connection, scope: PauseScope, pause: Pause) -> None:
+    """Start a pause, or replace the admin and the end of the scope's current one."""
     await _update(
         sql, scope, paused_by_chat=True, paused_by=pause.admin, pause_ends_ms=pause.ends_ms
     )
@@ -73,4 +74,5 @@ async def lift_due(sql: Connection, scope: PauseScope, now_ms: int) -> bool:
 
 
 async def forget_end(sql: Connection, scope: PauseScope) -> None:
+    """Stop a lifted pause from being due. Do nothing if the scope was paused again meanwhile."""
     await _update(sql, scope, ~scope.table.c.paused_by_chat, pause_ends_ms=None)
