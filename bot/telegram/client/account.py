@@ -5,10 +5,7 @@ from typing import Final
 
 import structlog
 from telegram import Bot
-from telegram.error import (
-    RetryAfter,
-    TelegramError,
-)
+from telegram.error import RetryAfter, TelegramError
 from tenacity import retry_if_exception, stop_before_delay
 
 from bot.settings import Settings

@@ -3,13 +3,7 @@
 from collections.abc import Sequence
 from typing import Final
 
-from telegram.error import (
-    BadRequest,
-    ChatMigrated,
-    Forbidden,
-    InvalidToken,
-    TelegramError,
-)
+from telegram.error import BadRequest, ChatMigrated, Forbidden, InvalidToken, TelegramError
 
 from bot.telegram.client import api
 from engine.game.messages import OutgoingMessage
