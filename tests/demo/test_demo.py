@@ -175,6 +175,7 @@ async def check_other_sites_are_shut_out(url: str, telegram_url: str) -> None:
         assert with_public_token.status_code == 401
         as_form = await client.post(f"{url}act", content='{"verb": "flood"}')
         assert as_form.status_code == 415
+        assert (await client.post(f"{url}act", json="x" * 2_000_000)).status_code == 413
         rebound = await client.get(f"{url}console", headers={"host": "evil.example"})
         assert rebound.status_code == 400
         for path in ("", "app/"):

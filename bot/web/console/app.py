@@ -18,6 +18,7 @@ from starlette.responses import HTMLResponse, RedirectResponse, Response
 from starlette.routing import Route, Router
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from bot.bodies import MAX_BODY_BYTES, read_body
 from bot.quotas import Quota, QuotaExceededError
 from bot.settings import Settings
 from bot.web.assets import AssetFolder
@@ -93,7 +94,8 @@ class Console:
             Route("/sign-out", self._sign_out, methods=["GET", "POST"]),
             Route("/static/{name}", self._send_file),
         ]
-        self._router = Router(routes, redirect_slashes=False)
+        # A limit around the console would raise an error that ``__call__`` takes for a bug.
+        self._router = Router(routes, redirect_slashes=False, max_body_size=MAX_BODY_BYTES)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         request = Request(scope)
@@ -148,7 +150,7 @@ class Console:
             access.require_navigation(request)
             form_token = grant.to_form_token(self._key)
             return HTMLResponse(self._render("sign_out.html", grant=grant, form_token=form_token))
-        fields = QueryParams(await request.body())
+        fields = QueryParams(await read_body(request))
         grant.check_form_token(self._key, fields.get("form_token", ""))
         await revoke_link(self._services, Operator(grant.name, "console"), grant.issued_ms)
         response = HTMLResponse(self._render("sign_out.html"))
@@ -195,7 +197,7 @@ class Console:
 
     async def _run_confirmed_action(self, request: Request) -> Response:
         grant = await self._authenticate(request)
-        fields = QueryParams(await request.body())
+        fields = QueryParams(await read_body(request))
         grant.check_form_token(self._key, fields.get("form_token", ""))
         form = queries.parse(queries.ActionForm, fields)
         await actions.run_action(self._services, Operator(grant.name, "console"), form)
