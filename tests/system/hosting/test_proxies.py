@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -12,6 +13,7 @@ from pydantic import SecretStr
 from bot.errors import ProgramError
 from bot.settings import load_settings
 from bot.telegram.client.api import NotSentError, open_bot
+from bot.web.console.access import Grant
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.http_client import open_http
 from testbed.ports import reserve_port
@@ -151,6 +153,31 @@ async def test_webhook_and_event_stream_work_below_a_path_of_nginx(
                         break
                 else:
                     pytest.fail(f"the stream ended with status {stream.status_code}")
+
+
+async def test_event_streams_get_through_a_caddy_that_compresses(
+    run_bot: RunBot, telegram: FakeTelegram, group: Chat, ana: User
+) -> None:
+    port = reserve_port()
+    url = f"http://127.0.0.1:{port}"
+    listen = f"127.0.0.1:{reserve_port()}"
+    rules = f"encode gzip {{\nminimum_length 1\n}}\nreverse_proxy {listen}"
+    streams = [
+        ("POST", "/page/stream"),
+        ("GET", "/console/rooms-stream"),
+        ("GET", "/console/room-stream"),
+    ]
+    grant = Grant("Olga", is_reader=True, expires_s=int(time.time()) + 600)
+    with run_caddy(f"{{\n}}\n{url} {{\n{rules}\n}}", port):
+        async with run_bot(listen=listen, public_url=url) as bot, open_http(base_url=url) as http:
+            await start_round(bot, group, ana)
+            http.headers["authorization"] = f"tma {launch_data(telegram, ana)}"
+            http.headers["cookie"] = f"codemojex_console={grant.to_token(bot.signing_key)}"
+            assert (await http.get("/console/enter")).headers["content-encoding"] == "gzip"
+            for method, path in streams:
+                async with http.stream(method, path) as stream:
+                    assert stream.headers.get("content-encoding") != "gzip"
+                    assert (await anext(stream.aiter_lines())).startswith("data:")
 
 
 @pytest.mark.parametrize(
