@@ -15,6 +15,7 @@ from testbed.fake_telegram.text import Json
 
 STATIC: Final = Path(__file__).with_name("static")
 _TIME: Final = re.compile(r"<tg-time[^>]*>(.*?)</tg-time>")
+_TIME_OF_DAY: Final = re.compile(r'<tg-time unix="(\d+)" format="t">.*?</tg-time>')
 _EMOJI: Final = regex.compile(r"(?=\p{Emoji_Presentation}|.\ufe0f)\X")
 _MAX_HUGE_EMOJI: Final = 7
 
@@ -55,11 +56,16 @@ def _draw_bubble(message: Message, name: str) -> str:
     head = f'<b class="sender">{escape(name)}</b>' if name else ""
     if message.reply_to:
         head += f"<cite>{escape(message.reply_to.text)}</cite>"
-    text = _TIME.sub(r"\1", message.html) or escape(message.text)
+    text = _TIME_OF_DAY.sub(lambda tag: _format_local_time(int(tag[1]) * 1_000), message.html)
+    text = _TIME.sub(r"\1", text) or escape(message.text)
     text = text.replace("</blockquote>\n", "</blockquote>")  # a quote ends its line by itself
     text = _EMOJI.sub(r'<span class="emoji">\g<0></span>', text)
-    clock = time.strftime("%H:%M", time.localtime(message.sent_ms / 1_000))
+    clock = _format_local_time(message.sent_ms)
     return f'<article>{head}<span class="text">{text}</span><time>{clock}</time></article>'
+
+
+def _format_local_time(time_ms: int) -> str:
+    return time.strftime("%H:%M", time.localtime(time_ms / 1_000))
 
 
 def _draw_button(button: Json) -> str:

@@ -15,6 +15,7 @@ from playwright.async_api import Page, Route, expect
 
 from bot.runtime.queues import GUESS_QUEUE
 from bot.web.logo import LOGO_FILE, LOGO_URL
+from demo.page import _SHOWN_MESSAGES
 from engine.game.rules import DAILY
 from engine.game.themes import THEMES
 from engine.lanes import Lanes, connect, from_name
@@ -204,6 +205,58 @@ async def test_visitor_plays_and_the_printed_command_finds_the_room(tmp_path: Pa
             await check_logo_is_the_icon_and_the_bots_picture(page)
             await play_in_the_chat_and_the_mini_app(page, tmp_path)
         await check_printed_command_finds_the_room(demo.operator_command, tmp_path)
+
+
+@pytest.mark.slow
+async def test_long_chat_stays_in_order_when_a_board_is_deleted(page: Page) -> None:
+    chat = page.get_by_role("log")
+    for number in range(_SHOWN_MESSAGES):
+        await page.request.post(f"{page.url}act", data={"verb": "send", "text": f"Hi {number}"})
+    boards = chat.get_by_role("button", name="Rules")
+    await expect(boards).to_have_count(0)
+    emoji = await page.locator("#emoji button").all_text_contents()
+    for count in (1, 2):
+        await send(page, "Watch this")
+        await send(page, emoji[count] * 4)
+        await expect(boards).to_have_count(count)
+    old_board = await chat.locator(".buttons").first.get_attribute("data-id")
+    await expect(chat.locator(f"[data-id='{old_board}']")).to_have_count(0)
+
+    ids = await chat.locator("section").evaluate_all("all => all.map(each => each.dataset.id)")
+    assert ids == sorted(ids, key=int)
+
+
+@pytest.mark.slow
+async def test_following_the_hints_logs_no_warning(
+    tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    async with run_demo(tmp_path) as url, open_page(url) as page:
+        chat = page.get_by_role("log")
+        await send(page, "/pause")  # so Theo types no guess before he is looked up
+        card = chat.locator("section", has_text="counts here").last
+        await expect(card).to_contain_text("Mira")
+        for friend in ("Kai", "Theo"):
+            await send(page, "/today")
+            await expect(card).to_contain_text(friend)
+        await page.get_by_role("button", name="Emoji and commands").click()
+        for command in await page.locator("#commands button").all():
+            await command.click()
+        await expect(chat).to_contain_text("/deleteme")  # the answer to /help, which is last
+    assert read_errors(capfd) == "Starting the bot ...\n"
+
+
+@pytest.mark.slow
+async def test_mine_shows_a_guess_on_each_line(page: Page) -> None:
+    emoji = await page.locator("#emoji button").all_text_contents()
+    for each in emoji[:3]:
+        await send(page, each * 4)
+        await expect(page.locator(".buttons").last).to_contain_text(each * 4)
+    await press(page, "Mine")
+    alert = page.locator("#alert")
+    await expect(alert).to_be_visible()
+    lines = (await alert.inner_text()).splitlines()
+    assert sum("%" in line for line in lines) == 3
+    assert not any(line.endswith("·") for line in lines)
 
 
 @pytest.mark.provokes_bug
