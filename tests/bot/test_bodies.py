@@ -107,3 +107,11 @@ async def test_malformed_body_is_no_bug(client: Client) -> None:
         for body in (b"form_token=\xff%ff", b"[" * 4_000, b"null", b"{}"):
             assert await client.send(route, encode_chunked(body)) == status, (route, body)
         assert await client.send(route, b"transfer-encoding: chunked\r\n\r\nx\r\n") == 400, route
+
+
+async def test_websocket_handshake_is_answered_as_plain_http(client: Client) -> None:
+    handshake = (
+        b"connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n"
+        b"sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"
+    )
+    assert await Client(client.port).send("GET /console/", handshake) == 401
