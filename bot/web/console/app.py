@@ -94,7 +94,7 @@ class Console:
             Route("/sign-out", self._sign_out, methods=["GET", "POST"]),
             Route("/static/{name}", self._send_file),
         ]
-        # A limit around the console would raise an error that ``__call__`` takes for a bug.
+        # Limit the body here: ``__call__`` would log the error of an outer limit as a bug.
         self._router = Router(routes, redirect_slashes=False, max_body_size=MAX_BODY_BYTES)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
