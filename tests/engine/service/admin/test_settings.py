@@ -112,6 +112,11 @@ async def test_no_command_of_an_ignored_player_gets_an_answer(room: Room) -> Non
     assert await unsent(room.services) == before
 
 
+async def test_ignored_player_gets_no_usage_hint_for_newgame(room: Room) -> None:
+    await room.post("/ignore", replied_to=BEN)
+    assert await room.post("/newgame nonsense", BEN) is Outcome.IGNORED
+
+
 async def test_ignored_admin_still_changes_the_settings(room: Room) -> None:
     await room.post("/ignore", replied_to=BEN)
     await room.post("/settings", BEN)
