@@ -105,7 +105,7 @@ async def test_shipped_caddyfile_logs_failed_requests_without_credentials(
     assert "connection refused" in logged
 
 
-async def test_documented_nginx_site_logs_failed_requests_without_credentials(
+async def test_documented_nginx_site_logs_no_credentials_and_passes_only_webhook_posts(
     certificate: Certificate,
 ) -> None:
     port = reserve_port()
@@ -123,6 +123,8 @@ async def test_documented_nginx_site_logs_failed_requests_without_credentials(
         site = site.replace(documented, local)
     with run_nginx_site(site, port) as log:
         await send_credentials_to_stopped_bot(f"https://127.0.0.1:{port}", log)
+        async with open_http(verify=False) as http:
+            assert (await http.get(f"https://127.0.0.1:{port}/telegram")).status_code == 403
         logged = log.read_text()
     assert CREDENTIAL not in logged
     assert "Connection refused" in logged
@@ -172,7 +174,8 @@ async def test_event_streams_get_through_a_caddy_that_compresses(
         async with run_bot(listen=listen, public_url=url) as bot, open_http(base_url=url) as http:
             await start_round(bot, group, ana)
             http.headers["authorization"] = f"tma {launch_data(telegram, ana)}"
-            http.headers["cookie"] = f"codemojex_console={grant.to_token(bot.signing_key)}"
+            cookie = f"codemojex_console={grant.to_token(bot.signing_key)}"
+            http.headers["cookie"] = f"not_codemojex_console=1; {cookie}; theme=dark"
             assert (await http.get("/console/enter")).headers["content-encoding"] == "gzip"
             for method, path in streams:
                 async with http.stream(method, path) as stream:
