@@ -1,0 +1,46 @@
+import asyncio
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager
+
+import pytest
+
+from engine.service.core import command_slots
+from engine.service.core.command_slots import _SLOT_COUNT, CommandSlots
+from testbed.waiting import wait_until
+
+
+@asynccontextmanager
+async def run_hanging_commands(
+    slots: CommandSlots, chat_refs: Iterable[int]
+) -> AsyncIterator[list[int]]:
+    """Start one command per chat ID. Yield a live list of those that have been given a slot."""
+    started: list[int] = []
+    finish = asyncio.Event()
+
+    async def hang(chat_ref: int) -> None:
+        async with slots.acquire(chat_ref):
+            started.append(chat_ref)
+            await finish.wait()
+
+    async with asyncio.TaskGroup() as tasks:
+        for chat_ref in chat_refs:
+            tasks.create_task(hang(chat_ref))
+        await wait_until(lambda: started, "the first command starts")
+        yield started
+        finish.set()
+
+
+async def test_flooding_chat_gets_only_one_slot() -> None:
+    async with run_hanging_commands(CommandSlots(), [1] * 50 + [2]) as started:
+        assert started == [1, 2]
+
+
+async def test_hanging_commands_release_their_slots_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    slots = CommandSlots()
+    chat_refs = list(range(1, 2 * _SLOT_COUNT + 2))
+    async with run_hanging_commands(slots, chat_refs) as started:
+        await wait_until(lambda: started == chat_refs, "all commands start in order")
+
+    monkeypatch.setattr(command_slots, "_MAX_HOLD_S", 600)
+    async with run_hanging_commands(slots, chat_refs) as started:
+        assert len(started) == _SLOT_COUNT
