@@ -164,6 +164,7 @@ class Console:
 
     async def _stream(self, template: str, view: View, request: Request) -> ASGIApp:
         grant = await self._authenticate(request)
+        await read_body(request)
         events = self._render_events(template, view, request.query_params, grant)
         return self._streams.respond(grant.issued_ms, events)
 

@@ -1,0 +1,55 @@
+"""Mini App requests that create players or rounds share the command slots with chat commands."""
+
+import asyncio
+from collections.abc import AsyncIterator
+
+import httpx
+import pytest
+import pytest_asyncio
+
+from engine.service.core.context import Services
+from engine.service.core.directory import read_player
+from testbed.http_client import open_http
+from testbed.room import ANA, Room
+from testbed.waiting import wait_until
+from tests.bot.web.miniapp.serving import serve_local_miniapp
+from tests.support.command_slots import occupy_slots
+
+
+@pytest_asyncio.fixture(loop_scope="session")
+async def http(services: Services) -> AsyncIterator[httpx.AsyncClient]:
+    async with (
+        serve_local_miniapp(services, Room(services).location, ANA) as url,
+        open_http(base_url=url, headers={"authorization": "tma"}) as client,
+    ):
+        yield client
+
+
+async def launch(http: httpx.AsyncClient, start: str) -> int:
+    async with http.stream("POST", "page/stream", params={"start": start}) as stream:
+        return stream.status_code
+
+
+@pytest.mark.parametrize(("start", "chat_ref"), [("today", ANA.account_ref), ("group", -1001)])
+async def test_launch_waits_for_a_command_slot(
+    services: Services, http: httpx.AsyncClient, start: str, chat_ref: int
+) -> None:
+    async with occupy_slots(services, is_private=chat_ref > 0):
+        launching = asyncio.create_task(launch(http, start))
+        await wait_until(lambda: chat_ref in services.command_slots._chat_locks, "it waits")
+        assert await read_player(services, ANA.account_ref) is None
+    assert await launching == 200
+
+
+async def test_launch_is_skipped_if_its_client_has_given_up(
+    services: Services, http: httpx.AsyncClient
+) -> None:
+    waiting = services.command_slots._chat_locks
+    async with occupy_slots(services, is_private=True):
+        launching = asyncio.create_task(launch(http, "today"))
+        await wait_until(lambda: ANA.account_ref in waiting, "it waits")
+        launching.cancel()
+        await asyncio.wait([launching])
+        await http.get("")  # after this round trip, the server has seen the disconnect
+    async with services.command_slots.acquire(ANA.account_ref):
+        assert await read_player(services, ANA.account_ref) is None
