@@ -87,10 +87,14 @@ class Inspector:
         return min((record.seq for record in records), default=None)
 
     async def find_stuck_groups(self, limit_ms: int) -> set[str]:
-        """Return the groups that are held or in flight, and stuck. See `GroupStats.is_stuck`."""
+        """Return the groups that are held or in flight, and stuck. See `GroupStats.is_stuck`.
+
+        If more than 1,000 groups are in flight, only a random sample of that size is checked.
+        """
         check_range("limit_ms", limit_ms, 0)
         in_flight, held = await self._server.run(
-            ("ZRANGE", f"{self._prefix}gactive", 0, -1), ("ZRANGE", f"{self._prefix}held", 0, -1)
+            ("ZRANDMEMBER", f"{self._prefix}gactive", SCRIPT_BATCH_SIZE),
+            ("ZRANGE", f"{self._prefix}held", 0, -1),
         )
         groups = await self._describe_groups({group.decode() for group in in_flight + held})
         return {group.id for group in groups if group.is_stuck(limit_ms)}

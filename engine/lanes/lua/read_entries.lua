@@ -8,6 +8,8 @@ local key = base .. ARGV[1]
 local group = ARGV[2]
 local count = tonumber(ARGV[3])
 
+if ARGV[1] == 'active' and not call('ZSCORE', base .. 'gactive', group) then return {} end
+
 local PAGE_SIZE = 100
 local found = {}
 for first = 0, call('ZCARD', key) - 1, PAGE_SIZE do
