@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import AsyncIterator
 
 import httpx
-import pytest
 import pytest_asyncio
 
 from engine.service.core.context import Services
@@ -30,14 +29,15 @@ async def launch(http: httpx.AsyncClient, start: str) -> int:
         return stream.status_code
 
 
-@pytest.mark.parametrize(("start", "chat_ref"), [("today", ANA.account_ref), ("group", -1001)])
-async def test_launch_waits_for_a_command_slot(
-    services: Services, http: httpx.AsyncClient, start: str, chat_ref: int
+async def test_only_a_launch_of_the_daily_waits_behind_private_commands(
+    services: Services, http: httpx.AsyncClient
 ) -> None:
-    async with occupy_slots(services, is_private=chat_ref > 0):
-        launching = asyncio.create_task(launch(http, start))
-        await wait_until(lambda: chat_ref in services.command_slots._chat_locks, "it waits")
+    waiting = services.command_slots._chat_locks
+    async with occupy_slots(services, is_private=True):
+        launching = asyncio.create_task(launch(http, "today"))
+        await wait_until(lambda: ANA.account_ref in waiting, "it waits")
         assert await read_player(services, ANA.account_ref) is None
+        assert await launch(http, "group") == 200
     assert await launching == 200
 
 
