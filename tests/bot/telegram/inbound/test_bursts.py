@@ -2,6 +2,8 @@
 
 from functools import partial
 
+import pytest
+
 from bot.telegram.client.api import Json
 from bot.telegram.inbound.inbox import Inbox
 from engine.game.messages import BoardUpdate, Profile
@@ -61,3 +63,32 @@ async def test_commands_that_wait_for_a_slot_survive_a_shutdown(
     assert await count_boards() <= 5
     await entry.handle_all(services, inbox)
     assert await count_boards() == 10
+
+
+async def test_departure_of_a_member_does_not_wait_for_group_commands(
+    services: Services, inbox: Inbox, group: Chat
+) -> None:
+    (update,) = entry.build_updates(group, group.owner, "/me")
+    del update["message"]["text"]
+    update["message"]["left_chat_member"] = group.owner.to_dict()
+    await inbox.take([update])
+    async with occupy_slots(services, is_private=False):
+        await entry.handle_all(services, inbox)
+
+
+async def test_outage_releases_waiting_commands_without_trying_them(
+    services: Services, inbox: Inbox, telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def has_in_flight(count: int) -> bool:
+        return (await services.updates.stats()).in_flight == count
+
+    user = telegram.user("Newcomer")
+    async with entry.handling(inbox):
+        async with occupy_slots(services, is_private=True):
+            await inbox.take(entry.build_updates(telegram.private(user), user, "/today"))
+            await wait_until(partial(has_in_flight, 1), "the command is claimed")
+            # Only the health check fails, so the command would succeed if the worker tried it.
+            monkeypatch.setattr(services.database._engine, "_damage", "a bad page")
+            assert await inbox._worker._workers[0]._detect_outage()
+        await wait_until(partial(has_in_flight, 0), "the command is released")
+    assert await services.updates.count_jobs() == 1
