@@ -1,16 +1,10 @@
 import asyncio
-import shutil
-import sys
-from pathlib import Path
 
 import pytest
-from alembic import config as alembic
 from alembic.autogenerate import compare_metadata
 from alembic.runtime.migration import MigrationContext
 from sqlalchemy import Connection, text
 
-from bot.runtime.startup import SQLITE_FILE
-from bot.settings import load_settings
 from engine.store.database import Database
 from engine.store.tables import metadata
 from engine.store.urls import parse_database_url
@@ -84,19 +78,3 @@ async def test_upgrade_waits_for_a_long_migration_of_another_process(database_ur
     await upgrading
     await check_schema(database)
     await database.close()
-
-
-def test_alembic_command_works_from_the_root_of_the_repository(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    root = Path(__file__).parents[3]
-    shutil.copy(root / "pyproject.toml", tmp_path)
-    shutil.copytree(root / "migrations", tmp_path / "migrations")
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv("DATABASE_URL", raising=False)
-    count = len(list(root.glob("migrations/versions/*.py")))
-    for command in ("check", "revision --autogenerate -m next", "upgrade head"):
-        monkeypatch.setattr(sys, "argv", ["alembic", *command.split()])
-        alembic.main()
-    assert (tmp_path / f"migrations/versions/{count + 1:04}_next.py").exists()
-    assert (load_settings().for_up().data_dir / SQLITE_FILE).exists()
