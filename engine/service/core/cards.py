@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from engine import redis_keys
 from engine.game.days import DAY_MS
-from engine.ids import ChatId, RoomId
+from engine.ids import ChatId
 from engine.service.core.context import Services
 
 _CARD_TTL_MS: Final = 2 * DAY_MS
@@ -19,7 +19,6 @@ _CARD_TTL_MS: Final = 2 * DAY_MS
 class Card(NamedTuple):
     """A card's location. A group loses its card when it becomes a supergroup."""
 
-    room: RoomId
     chat_ref: int
     message_id: int
     is_digest: bool
@@ -41,7 +40,10 @@ async def save_card(services: Services, chat: ChatId, day: int, card: Card) -> N
 async def find_card(services: Services, chat: ChatId, day: int) -> Card | None:
     """Return a group's card for a day, or None if it has none."""
     saved = await services.redis.get(redis_keys.card(chat, day))
-    return Card(*json.loads(saved)) if saved else None
+    if not saved:
+        return None
+    *_, chat_ref, message_id, is_digest = json.loads(saved)  # 0.12.0 stored a room ID first
+    return Card(chat_ref, message_id, is_digest)
 
 
 async def forget_card(services: Services, chat: ChatId, day: int, card: Card) -> None:

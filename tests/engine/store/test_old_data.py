@@ -1,4 +1,4 @@
-"""The migrations keep the data of version 0.1."""
+"""The migrations keep the data of older versions."""
 
 import json
 from collections.abc import AsyncIterator
@@ -58,6 +58,17 @@ VALUES ('PLR00000000001', 'ROM00000000001', 9, 7, 0);
 INSERT INTO leaderboards (player, room, week, wins)
 VALUES ('PLR00000000001', 'ROM00000000001', 0, 4)
 """
+_TOPIC_LEADERBOARDS = """
+INSERT INTO chats (id, chat_ref, is_private, title, is_unreachable)
+VALUES ('other', -1002, false, '', false);
+INSERT INTO rooms (id, chat, thread, paused_by_chat, paused_by_operator, board_sent_ms)
+VALUES ('topic', 'CHT00000000001', 7, false, false, 0), ('elsewhere', 'other', 7, false, false, 0);
+INSERT INTO players (id, account_ref, name) VALUES ('ana', 1, 'Ana'), ('ben', 2, 'Ben');
+INSERT INTO leaderboards (player, room, week, wins, stars) VALUES
+    ('ana', 'ROM00000000001', -1, 3, 6), ('ana', 'topic', -1, 1, 3),
+    ('ana', 'ROM00000000001', 0, 2, 6), ('ana', 'topic', 0, 3, 11), ('ana', 'topic', 2970, 3, 11),
+    ('ben', 'topic', 0, 1, 5), ('ana', 'elsewhere', 0, 1, 2)
+"""
 _MESSAGE = """
 INSERT INTO outbox (id, chat, thread, body, created_ms) VALUES ('{}', 'CHT00000000001', 0, '{}', 0)
 """
@@ -84,12 +95,12 @@ _REVEAL = {
 
 @asynccontextmanager
 async def open_upgraded(
-    redis_url: str, database_url: str, *scripts: str
+    redis_url: str, database_url: str, *scripts: str, revision: str = "20261228_installation"
 ) -> AsyncIterator[Services]:
-    """Add a group to the first schema, run the SQL ``scripts`` there, and then migrate."""
+    """Add a group to an old schema, run the SQL ``scripts`` there, and then migrate."""
     database = Database(database_url)
     async with open_transaction(database) as old:
-        await old.run_sync(lambda sql: command.upgrade(_config(sql), "20261228_installation"))
+        await old.run_sync(lambda sql: command.upgrade(_config(sql), revision))
         for statement in ";".join([_GROUP, *scripts]).split(";"):
             await old.exec_driver_sql(statement)
     await database.close()
@@ -129,8 +140,21 @@ async def test_data_that_players_would_miss_survives(redis_url: str, database_ur
     async with open_upgraded(redis_url, database_url, _LANGUAGES_AND_WINS) as services:
         assert await read_chosen_languages(services, [1, 2]) == ["ru", None]
         async with services.database.reading() as sql:
-            assert await read_wins(sql, RoomId("ROM00000000001"), PlayerId("PLR00000000001")) == 7
             room = await rooms.get(sql, RoomId("ROM00000000001"))
-            (leader,) = await list_winners(sql, room, ALL_TIME, asking=None)
+            assert await read_wins(sql, room.chat, PlayerId("PLR00000000001")) == 7
+            (leader,) = await list_winners(sql, room.chat, ALL_TIME, asking=None)
             assert leader.stars == 12
             assert room.commented_post is None
+
+
+async def test_leaderboards_of_topics_are_added_up(redis_url: str, database_url: str) -> None:
+    upgrade = open_upgraded(redis_url, database_url, _TOPIC_LEADERBOARDS, revision="0012")
+    async with upgrade as services, services.database.reading() as sql:
+        rows = await sql.execute(text("SELECT player, chat, week, wins, stars FROM leaderboards"))
+        assert set(map(tuple, rows)) == {
+            ("ana", "CHT00000000001", -1, 4, 9),
+            ("ana", "CHT00000000001", 0, 5, 17),
+            ("ana", "CHT00000000001", 2970, 3, 11),
+            ("ben", "CHT00000000001", 0, 1, 5),
+            ("ana", "other", 0, 1, 2),
+        }
