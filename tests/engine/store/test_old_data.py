@@ -158,3 +158,13 @@ async def test_leaderboards_of_topics_are_added_up(redis_url: str, database_url:
             ("ben", "CHT00000000001", 0, 1, 5),
             ("ana", "other", 0, 1, 2),
         }
+
+
+async def test_membership_keeps_its_expiry(redis_url: str, database_url: str) -> None:
+    member = """
+    INSERT INTO players (id, account_ref, name) VALUES ('ana', 1, 'Ana');
+    INSERT INTO daily_members VALUES ('CHT00000000001', 'ana', 'ROM00000000001', 123)
+    """
+    upgrade = open_upgraded(redis_url, database_url, member, revision="0012")
+    async with upgrade as services, services.database.reading() as sql:
+        assert (await sql.execute(text("SELECT renewed_ms FROM daily_members"))).scalar() == 123
