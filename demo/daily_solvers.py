@@ -25,7 +25,7 @@ class DailySolvers:
         self._seen_card: Message | None = None
 
     async def take_turn(self) -> None:
-        cards = [each for each in list_visible(self._chat) if each.labels == [self._button]]
+        cards = [each for each in list_visible(self._chat) if each.labels[:1] == [self._button]]
         if not cards or cards[-1] is self._seen_card or not self._waiting:
             return
         self._seen_card = cards[-1]

@@ -25,11 +25,15 @@ class Card(NamedTuple):
 
 
 class StaleCard(NamedTuple):
-    """A group whose standings of a day have changed. It may have no card for that day."""
+    """A group whose standings of a day have changed. It may have no card for that day.
+
+    With ``is_zone_change``, the card is edited even if ``day`` is no longer the group's date.
+    """
 
     chat: ChatId
     day: int
     failed_edits: int = 0
+    is_zone_change: bool = False
 
 
 async def save_card(services: Services, chat: ChatId, day: int, card: Card) -> None:

@@ -4,6 +4,7 @@ import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
+import pytest
 from alembic import command
 from sqlalchemy import text
 
@@ -168,3 +169,14 @@ async def test_membership_keeps_its_expiry(redis_url: str, database_url: str) ->
     upgrade = open_upgraded(redis_url, database_url, member, revision="0012")
     async with upgrade as services, services.database.reading() as sql:
         assert (await sql.execute(text("SELECT renewed_ms FROM daily_members"))).scalar() == 123
+
+
+@pytest.mark.parametrize("zone", ["UTC", "Asia/Tokyo"])
+async def test_only_groups_on_utc_count_as_having_no_zone(
+    redis_url: str, database_url: str, zone: str
+) -> None:
+    script = f"UPDATE chats SET time_zone = '{zone}'"  # noqa: S608 - a constant
+    upgrade = open_upgraded(redis_url, database_url, script, revision="0012")
+    async with upgrade as services, services.database.reading() as sql:
+        room = await rooms.get(sql, RoomId("ROM00000000001"))
+    assert room.is_zone_chosen is (zone != "UTC")
