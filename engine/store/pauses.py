@@ -45,6 +45,12 @@ async def save(sql: Connection, scope: PauseScope, pause: Pause) -> None:
     )
 
 
+async def has_paused_room(sql: Connection, chat: ChatId) -> bool:
+    """Whether any room of a chat has a pause of its own."""
+    query = sa.select(rooms.c.id).where(rooms.c.chat == chat, rooms.c.paused_by_chat).limit(1)
+    return (await sql.execute(query)).first() is not None
+
+
 async def lift_early(sql: Connection, scope: PauseScope) -> None:
     """Lift a pause before its end, and make it due."""
     is_paused = scope.table.c.paused_by_chat

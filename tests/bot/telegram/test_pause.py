@@ -8,6 +8,7 @@ from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.rounds import live_boards, start_round
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot
+from tests.bot.telegram.guessing import choose, open_menu
 
 pytestmark = pytest.mark.usefixtures("large_burst", "no_chat_limits")
 
@@ -63,3 +64,12 @@ async def test_private_chat_never_mentions_an_admin(
         help_page = await private.wait_for("/settings")
     assert "/pause" not in help_page.text
     assert not [sent.text for sent in private.sent if "admin" in sent.text.lower()]
+
+
+@pytest.mark.usefixtures("bot")
+async def test_menu_of_a_forum_confirms_which_topics_it_paused(
+    telegram: FakeTelegram, ana: User
+) -> None:
+    menu = await open_menu(telegram.supergroup("Forum", ana, is_forum=True), ana)
+    assert "only to this topic" in await choose(menu, ana, "Pause here", "For an hour")
+    assert "to all topics" in await choose(menu, ana, "Pause all", "For an hour")
