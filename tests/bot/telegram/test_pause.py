@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from bot.settings import Settings
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.rounds import live_boards, start_round
 from testbed.waiting import wait_until
@@ -73,3 +74,27 @@ async def test_menu_of_a_forum_confirms_which_topics_it_paused(
     menu = await open_menu(telegram.supergroup("Forum", ana, is_forum=True), ana)
     assert "only to this topic" in await choose(menu, ana, "Pause here", "For an hour")
     assert "to all topics" in await choose(menu, ana, "Pause all", "For an hour")
+
+
+@pytest.mark.usefixtures("quick_deletions")
+@pytest.mark.parametrize("way", ["command", "menu"])
+async def test_notices_are_deleted_only_while_a_board_shows_the_pause(
+    bot: Settings, group: Chat, ana: User, monkeypatch: pytest.MonkeyPatch, way: str
+) -> None:
+    monkeypatch.setattr("bot.telegram.outbound.deletions._NOTICE_MS", 0)
+    await start_round(bot, group, ana)
+    await group.send(ana, "/pause")
+    during_round = await group.wait_for("paused the game until an admin")
+    await group.send(ana, "/endgame")
+    await group.wait_for("The game stays paused")
+    if way == "command":
+        await group.send(ana, "/resume")
+    else:
+        await choose(await open_menu(group, ana), ana, "Resume")
+    resumed = await group.wait_for("resumed the game")
+    await group.send(ana, "/pause 2h")
+    paused = await group.wait_for("paused the game for")
+    await group.send(ana, "/newgame")
+    refusal = await group.wait_for("The game is paused here")
+    await wait_until(lambda: during_round.is_deleted and refusal.is_deleted, "notices are deleted")
+    assert (resumed.is_deleted, paused.is_deleted) == (False, False)
