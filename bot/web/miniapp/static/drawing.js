@@ -161,11 +161,12 @@ function guessLabel() {
   return scored.isMine ? text("change_one") : text("had_that", { name: shortNameOf(scored) });
 }
 
-/** A name for the button, which has little room. */
+/** A name for the button, which has little room. The first word may be half of a compound name. */
 function shortNameOf({ name }) {
-  const [firstName] = name.split(" ");
-  const letters = [...firstName];
-  return letters.length > SHORT_NAME ? `${letters.slice(0, SHORT_NAME - 1).join("")}…` : firstName;
+  const letters = [...name];
+  if (letters.length <= SHORT_NAME) return name;
+  const beginning = letters.slice(0, SHORT_NAME - 1).join("");
+  return `${beginning.trimEnd()}…`;
 }
 
 function drawSlot(place, button, mark) {
