@@ -2,6 +2,7 @@
 
 from base64 import b64encode
 from itertools import chain
+from math import ceil
 from typing import Final
 
 import pytest
@@ -53,9 +54,12 @@ async def test_every_emoji_stands_out_from_every_mark_in_light_and_dark(
     ana = await MiniAppPlayer.open(browser, address, viewport=viewport, bypass_csp=True)
     emoji = list(chain.from_iterable(theme.emoji for theme in THEMES.values()))
     await ana.page.evaluate(_DRAW_TILES, [emoji, ["", "in_place", "elsewhere", "absent"]])
+    # Tiles outside the viewport would be missing from the screenshot, and look illegible.
+    bottom = await ana.page.locator(".row i").last.evaluate("i => i.getBoundingClientRect().bottom")
+    await ana.page.set_viewport_size({"width": viewport["width"], "height": ceil(bottom)})
     for colours in ("light", "dark"):
         await ana.page.emulate_media(color_scheme=colours)
         png = b64encode(await ana.page.screenshot()).decode()
         counts = await ana.page.evaluate(_COUNT_CONTRASTING_PIXELS, png)
         faint = {tile: count for tile, count in counts if count < MIN_PIXELS}
-        assert faint == {}, colours
+        assert faint == {}, f"these emoji have too little contrast in {colours} mode; choose others"
