@@ -7,6 +7,8 @@ from importlib.resources import files
 from typing import Final, NamedTuple
 from zoneinfo import ZoneInfo
 
+from engine.game.days import load_zone
+
 _DAY_MINUTES: Final = 24 * 60
 _UNLISTED_PREFIXES: Final = ("Antarctica/", "Europe/Simferopol")
 """Research stations, and a place whose flag is disputed. Their names can still be typed."""
@@ -63,7 +65,7 @@ def _list_zones_of_year(year: int) -> tuple[Zone, ...]:
     july = datetime(year, 7, 15, tzinfo=UTC)
     first_zones: dict[_CountryOffsets, ZoneInfo] = {}
     for country, name in _read_zone_table():
-        info = ZoneInfo(name)
+        info = load_zone(name)
         january_offset = january.astimezone(info).utcoffset()
         july_offset = july.astimezone(info).utcoffset()
         offsets = _CountryOffsets(country, january=january_offset, july=july_offset)

@@ -1,4 +1,9 @@
+import os
+import subprocess
+import sys
 from datetime import UTC, datetime
+from importlib.resources import files
+from pathlib import Path
 
 import pytest
 
@@ -64,3 +69,17 @@ def test_clock_shows_the_local_time() -> None:
     time_ms = _read_ms("2026-12-21 02:35")
     assert render_clock(time_ms, "Asia/Kolkata") == "8:05"
     assert render_clock_at_offset(time_ms, -180) == "23:35"
+
+
+def test_time_zone_rules_of_the_host_are_ignored(tmp_path: Path) -> None:
+    (tmp_path / "Asia").mkdir()
+    (tmp_path / "Asia/Tokyo").write_bytes((files("tzdata") / "zoneinfo/UTC").read_bytes())
+    script = """
+from engine.game import days, zones
+(japan,) = [zone for zone in zones.list_zones(0) if zone.country == "JP"]
+print(days.render_clock(0, "Asia/Tokyo"), days.find_hour_ms(0, 9, "Asia/Tokyo"))
+print(zones.find_offset_minutes(japan.info, 0))
+"""
+    environment = os.environ | {"PYTHONTZPATH": str(tmp_path)}
+    output = subprocess.check_output([sys.executable, "-c", script], env=environment, text=True)
+    assert output.split() == ["9:00", "0", "540"]

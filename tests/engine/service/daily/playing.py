@@ -2,8 +2,8 @@
 
 from collections.abc import Callable
 from datetime import date, datetime, time, timedelta
-from zoneinfo import ZoneInfo
 
+from engine.game.days import load_zone
 from engine.game.model import Account
 from engine.service.core.context import Services
 from engine.service.core.directory import register_player, register_room
@@ -23,14 +23,14 @@ class Calendar:
     def __init__(self, services: Services, pass_time: Callable[[int], None]) -> None:
         self._services = services
         self._pass_time = pass_time
-        march = date(datetime.now(ZoneInfo("UTC")).year + 2, 3, 1)
+        march = date(datetime.now(load_zone("UTC")).year + 2, 3, 1)
         self._first_date = march + timedelta(days=6 - march.weekday())
         self.first_day = (self._first_date - date(1970, 1, 1)).days
         self.go_to(0, "10:00")
 
     def find_ms(self, number: int, clock: str, time_zone: str = "UTC") -> int:
         day = self._first_date + timedelta(days=number)
-        local = datetime.combine(day, time.fromisoformat(clock), ZoneInfo(time_zone))
+        local = datetime.combine(day, time.fromisoformat(clock), load_zone(time_zone))
         return int(local.timestamp()) * 1_000
 
     def go_to(self, number: int, clock: str, time_zone: str = "UTC") -> None:
