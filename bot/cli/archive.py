@@ -1,7 +1,4 @@
-"""The file of a backup: a zip file with a manifest, the SQLite file and Redis's keys.
-
-A backup of version 0.5 has a snapshot of Valkey instead of the manifest and the keys.
-"""
+"""The file of a backup: a zip file with a manifest, the SQLite file and Redis's keys."""
 
 import asyncio
 import json
@@ -25,7 +22,6 @@ from engine.store.sqlite import find_damage
 
 _MANIFEST: Final = "manifest.json"
 _KEYS: Final = "redis.jsonl"
-_SNAPSHOT: Final = "valkey.rdb"
 _READ_ERRORS: Final = (
     OSError,
     BadZipFile,
@@ -43,17 +39,17 @@ class Unpacked:
 
     Attributes:
         database: the SQLite file.
-        keys: the file for ``redis_dump``. None for a backup of version 0.5.
+        keys: the file for ``redis_dump``.
         was_running: the bot was running, so it has probably sent the saved messages since.
         job_count: how many guesses and updates the keys hold.
         checksum: identifies this backup.
     """
 
     database: Path
-    keys: Path | None = None
-    was_running: bool = True
-    job_count: int = 0
-    checksum: str = ""
+    keys: Path
+    was_running: bool
+    job_count: int
+    checksum: str
 
 
 def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) -> Path:
@@ -114,7 +110,7 @@ def unpack(file: Path, folder: Path) -> Unpacked:
     """Extract a backup into a folder, and check it.
 
     Raises:
-        ProgramError: the file is unreadable, damaged or from a newer version, or the disk is full.
+        ProgramError: the file is unreadable, damaged, too old or too new, or the disk is full.
     """
     try:
         with ZipFile(file) as archive:
@@ -131,10 +127,11 @@ def unpack(file: Path, folder: Path) -> Unpacked:
 
 
 def _extract(archive: ZipFile, folder: Path) -> Unpacked:
-    if _SNAPSHOT in archive.namelist():
-        with archive.open(_SNAPSHOT) as snapshot:
-            valkey.place_snapshot(folder, snapshot)
-        return Unpacked(Path(archive.extract(SQLITE_FILE, folder)))
+    if "valkey.rdb" in archive.namelist():
+        raise ProgramError(
+            f"{archive.filename} has the backup format of Codemojex 0.5, which is no longer "
+            "supported; restore it with 0.12.0 first, and make a new backup"
+        )
     manifest = json.loads(archive.read(_MANIFEST))
     if _parse_version(manifest["version"]) > _parse_version(version("codemojex")):
         raise ProgramError(
