@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Final
 
+from engine.service.core.limits import SCORING_BATCH
 from loadtest.scenarios import (
     MUST_READ_RATE,
     SCENARIOS,
@@ -84,6 +85,15 @@ class RunSpec:
         return choices
 
     @property
+    def labels(self) -> list[str]:
+        """The labels that distinguish runs of the same scenario and variant in titles and plots."""
+        return ["control run", *self.choices] if self.is_control else self.choices
+
+    @property
+    def has_lowered_ceiling(self) -> bool:
+        return self.ceiling is not None and self.ceiling < SCORING_BATCH
+
+    @property
     def name(self) -> str:
         """The name of the run's folder."""
         name = f"{self.scenario}-{self.setup}-{self.via}"
@@ -103,9 +113,14 @@ class RunSpec:
         if self.scenario == "backlog" or self.variant != "fair":
             variant = VARIANTS[self.variant].title
             title += f": {variant[0].lower()}{variant[1:]}"
-        if self.choices:
-            title += f" ({', '.join(self.choices)})"
+        if self.labels:
+            title += f" ({', '.join(self.labels)})"
         return title
+
+    @property
+    def full_title(self) -> str:
+        """The title plus the setup and update mode, which makes it unique within a report."""
+        return f"{self.title}; {self.installation}"
 
     @property
     def pace(self) -> str:
