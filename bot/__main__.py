@@ -1,4 +1,4 @@
-"""``python -m bot`` is ``codemojex``."""
+"""Entry point for ``python -m bot``, which is equivalent to the ``codemojex`` command."""
 
 from bot.cli.main import main
 

@@ -11,11 +11,11 @@ _TIMEOUT_S: Final = 10
 
 
 async def read_body(request: Request, detail: str = "The request is incomplete.") -> bytes:
-    """Wait for a request's whole body. Check the credentials before you call this.
+    """Read the complete request body. Authenticate the request before calling this.
 
     Raises:
-        HTTPException: 400 with ``detail`` if the client hangs up or takes too long, or 413 if
-            the body exceeds the route's ``max_body_size``.
+        HTTPException: 400 with ``detail`` if the client disconnects or times out, or 413 if the
+            body exceeds the route's ``max_body_size``.
     """
     try:
         async with asyncio.timeout(_TIMEOUT_S):

@@ -21,5 +21,5 @@ def sign(key: bytes, purpose: str, text: str) -> str:
 
 
 def is_signed(key: bytes, purpose: str, text: str, signature: str) -> bool:
-    """Check a signature that ``sign`` made for the same purpose. Compare in constant time."""
+    """Verify a signature that ``sign`` made for the same purpose, in constant time."""
     return hmac.compare_digest(signature.encode(), sign(key, purpose, text).encode())

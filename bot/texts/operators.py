@@ -9,14 +9,14 @@ from engine.service.operators.activity import Activity, Totals
 
 
 def format_title(title: str) -> str:
-    """Return a chat's title without characters that could disturb a terminal or a page."""
+    """Sanitize a chat title for display in a terminal or on a web page."""
     if not title:
         return "private chat"
     return clean_name(title, None, 0)
 
 
 def format_age(age_ms: int) -> str:
-    """Return a time like ``40 s`` or ``120 ms``."""
+    """Format a duration, such as ``40 s`` or ``120 ms``."""
     if age_ms < 1_000:
         return f"{age_ms} ms"
     return Renderer().render_duration(age_ms)
@@ -33,13 +33,13 @@ def format_count(count: int, singular: str, plural: str) -> str:
 
 
 def describe_activity(activity: Activity) -> str:
-    """Return a line for the last day, and one for the last week."""
+    """Summarize activity in two lines: the last 24 hours and the last 7 days."""
     day, week = describe_totals(activity.last_24_hours), describe_totals(activity.last_7_days)
     return f"Played in the last 24 hours: {day}.\nPlayed in the last 7 days: {week}."
 
 
 def describe_totals(totals: Totals) -> str:
-    """Return a text like ``3 groups, 20 players, 1 round, 14 dailies``."""
+    """Format totals, such as ``3 groups, 20 players, 1 round, 14 daily puzzles``."""
     counts = [
         format_count(totals.groups, "group", "groups"),
         format_count(totals.players, "player", "players"),
@@ -50,7 +50,7 @@ def describe_totals(totals: Totals) -> str:
 
 
 def format_values(values: Values) -> str:
-    """Return a text like ``ceiling: 2, plan: none``."""
+    """Format name-value pairs, such as ``ceiling: 2, plan: none``."""
     return ", ".join(f"{name}: {_format_value(value)}" for name, value in values.items())
 
 

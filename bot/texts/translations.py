@@ -12,14 +12,15 @@ from babel import Locale
 ENGLISH: Final = "en"
 _PLACEHOLDER: Final = re.compile(r"\{\{(\w+)\}\}")
 _COMMAND: Final = re.compile(r"<code>/.*?</code>|(?<!\S)/[a-z]+")
-"""Matches a command in a sentence.
+"""Matches a bot command in a translation string.
 
-An example with arguments stands in ``<code>``, or a tap would send the command without them.
+Examples with arguments are wrapped in ``<code>``, because tapping a plain command would send it
+without its arguments.
 """
 _CODE_TAG: Final = re.compile(r"</?code>")
 
 Sentences = Mapping[str, str]
-"""Sentences by key. Their placeholders are written as ``str.format`` expects them."""
+"""Translation strings by key, with placeholders in ``str.format`` syntax."""
 
 
 def _read_sentences(path: Path) -> Sentences:
@@ -32,20 +33,21 @@ def _read_sentences(path: Path) -> Sentences:
 
 
 def isolate_command(command: str) -> str:
-    """Keep a command's slash at its left end in right-to-left text.
+    """Wrap a command in Unicode isolates, so its slash stays on the left in right-to-left text.
 
-    U+200E won't do: Telegram drops a U+200F before it, and the whole line then runs left to right.
+    U+200E doesn't work, because Telegram drops a preceding U+200F and the whole line then runs left
+    to right.
     """
     return f"\u2066{command}\u2069"
 
 
 def strip_code_tags(sentence: str) -> str:
-    """Prepare a sentence for a place without HTML, such as a toast or the command menu."""
+    """Remove ``<code>`` tags, for plain-text contexts such as toasts and the command menu."""
     return _CODE_TAG.sub("", sentence)
 
 
 def _read_translations() -> Mapping[str, Sentences]:
-    """Read all languages. A sentence that isn't translated yet stays English."""
+    """Load all languages. Untranslated strings fall back to English."""
     folder = Path(__file__).parent / "languages"
     english = _read_sentences(folder / f"{ENGLISH}.json")
     translations = {}
@@ -55,7 +57,7 @@ def _read_translations() -> Mapping[str, Sentences]:
 
 
 TRANSLATIONS: Final[Mapping[str, Sentences]] = _read_translations()
-"""Each language's sentences, by lowercase language tag, such as ``en`` or ``pt-br``."""
+"""Translation strings by lowercase language tag, such as ``en`` or ``pt-br``."""
 
 
 @cache
@@ -65,11 +67,10 @@ def get_locale(language: str) -> Locale:
 
 
 def find_plural(language: str, key: str, count: int) -> str:
-    """Return the sentence of a key in the plural form for ``count``.
+    """Return the translation of ``key`` in the plural form for ``count``.
 
-    If the language lacks that form, as in an untranslated sentence, return the form ``other``. If
-    the sentence is the same for all counts, return the key's only text. The rules are the CLDR's:
-    https://cldr.unicode.org/index/cldr-spec/plural-rules
+    If that form is missing, fall back to the ``other`` form, and then to the key without a suffix.
+    Plural rules come from CLDR: https://cldr.unicode.org/index/cldr-spec/plural-rules
     """
     form = get_locale(language).plural_form(count)
     sentences = TRANSLATIONS[language]
@@ -80,9 +81,9 @@ def find_plural(language: str, key: str, count: int) -> str:
 
 
 def find_language(tag: str | None) -> str:
-    """Return the language for an IETF tag such as ``es-MX``, or English if there is none.
+    """Return the supported language for an IETF tag such as ``es-MX``, defaulting to English.
 
-    A tag without a country finds the language of any country: ``pt`` finds ``pt-br``.
+    If there is no exact match, the region is ignored, so ``pt`` matches ``pt-br``.
     """
     if not tag:
         return ENGLISH

@@ -1,4 +1,4 @@
-"""Static content. It needs no account, so it is read and compressed only once."""
+"""Static files. Anyone can request them, so they are read and compressed only once."""
 
 import gzip
 from collections.abc import Mapping
@@ -31,7 +31,7 @@ class Asset:
 
 
 class AssetFolder:
-    """The scripts and style sheets of a folder."""
+    """Serves the JavaScript and CSS files in a directory."""
 
     def __init__(self, folder: Path) -> None:
         self._assets = {
@@ -41,7 +41,7 @@ class AssetFolder:
         }
 
     def respond(self, request: Request, headers: Mapping[str, str]) -> Response:
-        """Respond with the file that the path parameter ``name`` names.
+        """Respond with the file given by the ``name`` path parameter.
 
         Raises:
             HTTPException: 404 if there is no such file.

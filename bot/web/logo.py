@@ -1,4 +1,4 @@
-"""The logo: a face that hides behind a masked code."""
+"""The project logo, as a file path and as a data URL."""
 
 import base64
 from pathlib import Path

@@ -1,7 +1,7 @@
 """Streams room updates to Mini App clients as server-sent events.
 
-A room is read once for all its readers, at most four times a second. Each reader gets only the
-guesses it has not seen. Slow readers skip intermediate states.
+One snapshot of each room is shared by all its clients and reloaded at most four times per second.
+Each client receives only the guesses it hasn't seen, and slow clients skip intermediate states.
 """
 
 import asyncio
@@ -30,13 +30,13 @@ _KEEP_ALIVE_S: Final = 15
 _STREAM_S: Final = 3600
 """The lifetime of a stream. The client then reconnects."""
 _SILENCE_S: Final = 6
-"""A subscription that is silent this long is considered dead. Pings start halfway through."""
+"""A subscription with no traffic for this long is considered dead. Pings start at half of it."""
 _WAKE_BATCH_SIZE: Final = 25
 
 
 @dataclass(eq=False, slots=True)
 class _Reader:
-    """A connected client, and how many of a round's guesses it has received."""
+    """A connected client, and the number of guesses it has received in the current round."""
 
     player: PlayerId
     may_have_departed: bool = True
@@ -46,7 +46,7 @@ class _Reader:
 
 
 class _WatchedRoom:
-    """A room's latest snapshot, and its readers."""
+    """The latest snapshot of a room, and the clients subscribed to it."""
 
     def __init__(self) -> None:
         self.changed = asyncio.Event()
@@ -55,20 +55,20 @@ class _WatchedRoom:
         self.view: RoomView | None = None
         self.round_id: RoundId | None = None
         self.following: asyncio.Task[None] | None = None
-        self._guesses: list[ListedGuess] = []  # of the round, in the order in which they were read
-        self._encoded: dict[int, bytes] = {}  # states by the number of guesses that they leave out
+        self._guesses: list[ListedGuess] = []  # guesses in the current round, in load order
+        self._encoded: dict[int, bytes] = {}  # cached JSON, keyed by the number of skipped guesses
 
     def update(self, view: RoomView) -> None:
-        """Replace the snapshot, and merge its guesses with those known of the same round.
+        """Replace the snapshot, merging its guesses with those already loaded for the round.
 
-        Call ``wake_readers`` to announce the change.
+        Call ``wake_readers`` afterwards to notify the clients.
         """
         round_id = view.round.id if view.round else None
         if round_id != self.round_id:
             self.round_id = round_id
             self._guesses = []
         if view.round is not None:
-            # A known guess keeps its place and gets the new name, since /deleteme changes names.
+            # Update known guesses in place, because /deleteme may have changed a player name.
             by_seq = {guess.seq: guess for guess in (*self._guesses, *view.round.guesses)}
             self._guesses = list(by_seq.values())
         self.view = view
@@ -79,22 +79,22 @@ class _WatchedRoom:
         for number, reader in enumerate(list(self.readers), start=1):
             reader.has_update.set()
             if number % _WAKE_BATCH_SIZE == 0:
-                await asyncio.sleep(0)  # let other requests through between a thousand readers
+                await asyncio.sleep(0)  # don't block other requests in a room with many clients
 
     def lacks_guesses_for(self, reader: _Reader) -> bool:
-        """Return whether a round is new to ``reader`` and only its best guesses were read."""
+        """Return whether the round is new to ``reader`` and the snapshot omits some guesses."""
         if self.view is None or self.view.round is None or self.view.round.id == reader.round:
             return False
         return self.view.round.count > len(self._guesses)
 
     def take_view_for(self, reader: _Reader) -> RoomView:
-        """Return the room with all guesses that were read. They count as delivered."""
+        """Return the snapshot with all loaded guesses, and record them as sent to ``reader``."""
         reader.round = self.round_id
         reader.guesses = len(self._guesses)
         return self._build_view(skipped=0)
 
     def take_update_for(self, reader: _Reader) -> bytes:
-        """Encode the room with the guesses that ``reader`` lacks. They count as delivered."""
+        """Encode the snapshot with the guesses ``reader`` hasn't seen, and record them as sent."""
         if reader.round != self.round_id:
             reader.round = self.round_id
             reader.guesses = 0
@@ -118,14 +118,14 @@ def _encode(view: RoomView) -> bytes:
 
 
 def _list_fields(view: Any) -> dict[str, Any]:
-    """Return a dataclass's fields by name, or by ``alias`` where the page uses another name."""
-    # ``dataclasses.asdict`` would copy each guess, which takes longer than reading it.
+    """Convert a dataclass to a dict, using the ``alias`` metadata of a field as its key if set."""
+    # ``dataclasses.asdict`` deep-copies each guess, which is slower than loading it.
     aliases = {each.name: each.metadata.get("alias", each.name) for each in fields(view)}
     return {alias: getattr(view, name) for name, alias in aliases.items()}
 
 
 class RoomFeed:
-    """Listens for changes of the rooms that are watched here."""
+    """Subscribes to room changes and forwards them to the clients connected to this process."""
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -134,7 +134,7 @@ class RoomFeed:
         self._is_closed = False
 
     async def run(self, stop: asyncio.Event) -> None:
-        """Listen until ``stop``. Then end all streams, so that the server can end."""
+        """Listen until ``stop`` is set, then close all streams so the server can shut down."""
         while not stop.is_set():
             try:
                 await cancel_on_stop(self._listen(stop), stop)
@@ -148,7 +148,7 @@ class RoomFeed:
             await room.wake_readers()
 
     async def _listen(self, stop: asyncio.Event) -> None:
-        """Subscribe to changes and handle them, until ``stop`` or an error of the connection."""
+        """Subscribe to changes and handle them until ``stop`` is set or the connection fails."""
         async with self._services.redis.pubsub() as channel:
             await channel.subscribe(redis_keys.CHANGES, redis_keys.DEPARTED_PLAYERS)
             for room in self._rooms.values():
@@ -163,7 +163,7 @@ class RoomFeed:
                     heard_at = time.monotonic()
                     self._handle_message(message)
                 elif silence_s > _SILENCE_S:
-                    # A firewall can drop a connection silently, along with the pool's idle ones.
+                    # A firewall may have silently dropped the idle pooled connections too.
                     await reset_pools(self._services.redis)
                     raise TimeoutError
                 elif silence_s > _SILENCE_S / 2:
@@ -194,18 +194,19 @@ class RoomFeed:
             self._rooms[room_id].changed.set()
 
     def expect_score(self, request_id: RequestId) -> asyncio.Future[list[Any]]:
-        """Return a future of the request's scored guess.
+        """Return a future that resolves to the scored guess for a request.
 
-        Duplicates of a request share the future. It is forgotten once none of them refers to it.
+        Duplicate requests share one future, which is discarded when none of them references it.
         """
         return self._awaited.setdefault(request_id, asyncio.Future())
 
     async def watch(
         self, room_id: RoomId, player: PlayerId, has_departed: Callable[[], Awaitable[bool]]
     ) -> AsyncGenerator[bytes, None]:
-        """Yield the room's state after each change, and keep-alive comments in between.
+        """Yield the room state after each change, and keep-alive comments in between.
 
-        Ends if ``has_departed``, which is asked at the start and when the player leaves any chat.
+        The stream ends if ``has_departed`` returns True. It is called at the start and whenever the
+        player leaves any chat.
         """
         room = self._rooms.setdefault(room_id, _WatchedRoom())
         if room.following is None:

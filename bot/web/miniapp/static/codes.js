@@ -1,18 +1,18 @@
-// What guesses say about the code, as pure functions.
+// Pure functions for ranking and marking guesses.
 //
 // A code or guess is a list of emoji, given as indexes into the round's keyboard. `worth` lists an
-// emoji's points by distance from its place. A row is a scored guess: {player, guess, points, seq}.
-// A marked guess also has `marks`: "in_place", "elsewhere" or "absent" for each place.
+// emoji's points by distance from its correct position. A row is a scored guess (see `Round.add`).
+// A marked guess also has `marks`: "in_place", "elsewhere" or "absent" for each position.
 
-/** Whether a guess repeats an emoji. Such a guess finds something out, but can't be right. */
+/** Whether a guess repeats an emoji. Such a probe gives information but can never win. */
 export const isProbe = guess => new Set(guess).size < guess.length;
 
-/** How close points come to the code, from 0 to 1. */
+/** Points as a fraction of a perfect score, from 0 to 1. */
 export const shareOf = (points, worth) => points / (worth[0] * worth.length);
 
 export const oldestFirst = rows => [...rows].sort((a, b) => a.seq - b.seq);
 
-/** Mark each place of a guess against a known code. */
+/** Compute the mark for each position of a guess, given the secret code. */
 export function markPlaces(guess, secret) {
   return guess.map((emoji, place) => {
     if (secret[place] === emoji) return "in_place";
@@ -31,10 +31,10 @@ export function bestMarks({ markedRows, ruledOut, keyboard }) {
   return best;
 }
 
-/** Sort the better guess first. The server names the leader, because only it knows who was scored first. */
+/** Comparator, best guess first. The server picks the leader, as it knows the scoring order. */
 const byRank = (a, b) => b.points - a.points || b.isLeader - a.isLeader || a.seq - b.seq;
 
-/** The best guess of each player, the leader's first. A probe can't win, so it counts as 0 points. */
+/** Each player's best guess, leader first. A probe can't win, so it counts as 0 points. */
 export function findStandings(rows) {
   const best = new Map();
   for (const row of rows) {
@@ -57,15 +57,15 @@ function ranked(rows) {
   return [...probes, ...rowsByPoints.filter(row => !isProbe(row.guess))];
 }
 
-const LISTED = 60; // more rows than these cost time at each guess, and nobody reads them
+const LISTED = 60; // longer lists slow down every update
 
-/** The guesses that the board shows: the best ones, the marked ones, and all of the current player. */
+/** The guesses to show on the board: the best, the marked, and the current player's own. */
 export function listed(rows) {
   const all = ranked(rows);
   return all.filter((row, index) => row.isMine || row.marks || index >= all.length - LISTED);
 }
 
-/** Whether the emoji IDs and the nonce give the seal that was published when the round opened. */
+/** Whether the revealed code and nonce match the commitment published at the round start. */
 export async function isSealRight(emojiIds, nonce, seal) {
   const text = new TextEncoder().encode([...emojiIds, nonce].join("\x1e"));
   const hash = new Uint8Array(await crypto.subtle.digest("SHA-256", text));

@@ -3,7 +3,7 @@
 const ITEM = "codemojex";
 const KEPT_ROUNDS = 8;
 
-/** Whether a saved draft is this player's, in this round. A draft from 0.10.0 matches any player. */
+/** Whether a draft belongs to this player and round. Drafts from 0.10.0 match any player. */
 const isDraftOf = (saved, player, roundId) =>
   saved.roundId === roundId && (saved.player ?? player) === player;
 
@@ -17,7 +17,7 @@ export function storeDraft(player, roundId, draft, place) {
   try {
     localStorage.setItem(ITEM, JSON.stringify(kept));
   } catch {
-    // The browser forbids storage in frames. Then a reload forgets the draft.
+    // Some browsers block storage in iframes. The draft is then lost on reload.
   }
 }
 

@@ -1,4 +1,4 @@
-// Shows the state. Buttons are built here, and actions.js listens to them.
+// Renders the client state. Event handlers are in actions.js.
 
 import { bestMarks, isProbe, listed, markPlaces, oldestFirst, shareOf } from "./codes.js";
 import { dailyHeading, drawDailyEnding } from "./daily.js";
@@ -14,11 +14,11 @@ import { clockText, percentOf, pointsText, text } from "./texts.js";
 const NOTICE_MS = 5_000;
 const SHORT_NAME = 8; // letters
 
-export const LETTERS = "abcdefghijklmnop"; // of the buttons, for players with a keyboard
+export const LETTERS = "abcdefghijklmnop"; // keyboard shortcuts for the emoji buttons
 
 const emojiOf = button => state.round.keyboard[button][1];
 
-// The daily's rows share the height that these parts leave. It varies with font, language and screen.
+// Measure the fixed parts of the page, so that daily puzzle rows can fill the remaining height.
 const fixedParts = [document.querySelector("header"), $("code-caption"), $("dock")];
 const fixedPartsObserver = new ResizeObserver(() => {
   const taken = fixedParts.reduce((sum, part) => sum + part.offsetHeight, 0);
@@ -26,7 +26,7 @@ const fixedPartsObserver = new ResizeObserver(() => {
 });
 for (const part of fixedParts) fixedPartsObserver.observe(part, { box: "border-box" });
 
-/** Show a sentence for a moment, beside the draft if there is one. */
+/** Show a temporary notice, next to the draft if there is one. */
 export function notify(sentence) {
   const draft = $("slots").getBoundingClientRect();
   const headerTop = $("notice").parentElement.getBoundingClientRect().top;
@@ -38,13 +38,13 @@ export function notify(sentence) {
   notify.timer = setTimeout(() => ($("notice").textContent = ""), NOTICE_MS);
 }
 
-/** Build what stays the same for a whole round. */
+/** Build the elements that don't change during a round. */
 export function layOut() {
   const { worth, keyboard, isDaily, seal } = state.round;
   const { style } = document.documentElement;
   style.setProperty("--places", worth.length);
   style.setProperty("--columns", Math.min(8, keyboard.length / 2));
-  $("keyboard").before($("slots")); // a daily may have moved them onto its board
+  $("keyboard").before($("slots")); // a daily puzzle moves the slots into the board
   $("board").replaceChildren();
   $("board").ariaLabel = text(isDaily ? "daily_board" : "board");
   if (isDaily) layOutDaily();
@@ -109,7 +109,7 @@ function drawTitle() {
   document.title = $("title").textContent;
 }
 
-/** The headline states the task until the round is over, and then its result. */
+/** The headline shows the instructions during a round, and the result afterwards. */
 function headlineText(round) {
   if (!round) return text(state.pausedBy ? "paused" : "no_round");
   if (round.state === "over") return round.isDaily ? dailyHeading(round) : roundHeading(round);
@@ -117,7 +117,7 @@ function headlineText(round) {
   return text("hidden", { places: round.worth.length });
 }
 
-/** Draw what changes with each tap. */
+/** Redraw the draft, the keyboard and the action buttons. */
 export function drawDraft() {
   const known = bestMarks(state.round);
   state.draft.forEach((button, place) => {
@@ -141,14 +141,14 @@ function highlightDraftRow() {
   if (state.round.state !== "over") scoredDraft()?.element?.classList.add("current");
 }
 
-/** In a daily, a repeated guess may be sent: the answer says that it is free. */
+/** The daily puzzle allows a repeated guess. The player is told that it cost no attempt. */
 function canGuess() {
   const { round, isWaiting } = state;
   if (!isFull() || isWaiting || round.state !== "open") return false;
   return round.isDaily || !scoredDraft();
 }
 
-/** The Guess button says what is missing. */
+/** The label of the Guess button. While it is disabled, the label explains why. */
 function guessLabel() {
   const { draft, round } = state;
   if (round.state === "paused") return text("paused");
@@ -161,7 +161,7 @@ function guessLabel() {
   return scored.isMine ? text("change_one") : text("had_that", { name: shortNameOf(scored) });
 }
 
-/** A name for the button, which has little room. The first word may be half of a compound name. */
+/** Truncate a name for the button. Keeping only the first word would split compound names. */
 function shortNameOf({ name }) {
   const letters = [...name];
   if (letters.length <= SHORT_NAME) return name;
@@ -223,7 +223,7 @@ function drawBoard() {
   const shown = listed(round.rows);
   shown.forEach((row, index) => {
     row.element ??= roundRowElement(row);
-    // A row moves only if it must, so that it keeps the focus.
+    // Moving an element makes it lose focus, so move a row only if its position changed.
     if (board.children[index] !== row.element)
       board.insertBefore(row.element, board.children[index] ?? null);
     row.element.classList.toggle("pinned", row === latestMarked && !round.secret);
@@ -241,7 +241,7 @@ function tipText({ rows }) {
   return ownCount <= 2 ? text("tip_first") : "";
 }
 
-/** Show a guess's marks, or else which of its emoji are ruled out. The revealed code marks every guess. */
+/** Show the marks of a guess, or its ruled-out emoji. Once the code is revealed, mark them all. */
 function drawRowMarks(row) {
   const { round } = state;
   const button = row.element.firstChild;
@@ -255,7 +255,7 @@ function drawRowMarks(row) {
   button.ariaLabel = `${nameOf(row)}. ${describeRow(round, { ...row, marks })}`;
 }
 
-/** List a daily's guesses in order, above the draft. Each takes the place of an empty row. */
+/** List the daily puzzle guesses in order above the draft, each replacing an empty row. */
 function drawDailyBoard() {
   const { round } = state;
   const board = $("board");
@@ -280,7 +280,7 @@ function dailyRowElement(row) {
   return create("li", "", element);
 }
 
-/** After the end, Tab skips the guesses. It stops once at their list, which may scroll. */
+/** When the round is over, make the scrollable list a single tab stop instead of each guess. */
 function lockBoard(isOver) {
   for (const row of $("board").querySelectorAll("li > button")) row.disabled = isOver;
   const scroller = $("board").closest("main");
@@ -303,7 +303,7 @@ function roundRowElement(row) {
 
 export function drawClock(leftMs) {
   const { round } = state;
-  // During a pause, the round's time would be mistaken for the pause's.
+  // Hide the countdown during a pause, because it would look like the time until the pause ends.
   const hasClock = ["open", "counting"].includes(round?.state) && !round.isDaily;
   const time = hasClock ? clockText(leftMs + 999) : "";
   changeText($("clock"), time);

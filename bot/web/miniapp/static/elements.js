@@ -9,7 +9,7 @@ export function create(tag, className, ...children) {
   return element;
 }
 
-/** Change an element's text. A new text node would cost new styles and a new layout of the whole Mini App. */
+/** Update text in place. Replacing the text node would restyle and reflow the whole page. */
 export function changeText(element, text) {
   const node = element.firstChild;
   if (!node || !text) element.textContent = text;

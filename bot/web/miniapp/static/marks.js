@@ -27,7 +27,7 @@ export function rulesElements({ worth, keyboard, isDaily, max_guesses: guesses }
   return [paragraph("rules"), paragraph("marks_rule"), ...examples, ...ROUND_TIPS.map(paragraph)];
 }
 
-/** Say each emoji of a guess with its mark, and then the score. */
+/** Describe a guess for screen readers: each emoji with its mark, then the score. */
 export function describeRow({ keyboard, worth }, { guess, marks, points }) {
   const places = guess.map((button, place) =>
     text(`marked_${marks[place]}`, { emoji: keyboard[button][1] }),

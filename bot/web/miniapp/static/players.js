@@ -1,10 +1,10 @@
-// How players appear: by name, and in a colour of their own.
+// Player names and colours.
 
 import { oldestFirst } from "./codes.js";
 import { text } from "./texts.js";
 
 const HUES = 9; // more are hard to tell apart
-const NEXT_HUE = 4; // far from the hue that is taken, and after nine steps each had its turn
+const NEXT_HUE = 4; // coprime with HUES, so repeated steps reach every hue
 
 const hues = new Map(); // in degrees, by player
 

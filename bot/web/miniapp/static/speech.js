@@ -8,9 +8,9 @@ import { describeRow } from "./marks.js";
 import { state } from "./state.js";
 import { pointsText, text } from "./texts.js";
 
-let previous = null; // the facts at the last update
+let previous = null; // the round state at the previous update
 
-/** Announce the end, or else a new leader, new marks and emoji that were just ruled out. */
+/** Announce the end of the round, or a new leader, new marks and newly ruled-out emoji. */
 export function announceChanges() {
   const { round } = state;
   if (!round) return;

@@ -4,21 +4,21 @@ import { loadDraft, storeDraft } from "./drafts.js";
 import { session } from "./room.js";
 
 export const state = {
-  title: "", // the chat's
-  isPrivate: false, // whether this is the player's own chat with the bot, which has the daily
+  title: "", // the chat title
+  isPrivate: false, // whether this is a private chat, where the daily puzzle is available
   pausedBy: null, // "operator", "admin" or "player", while the room is paused
   latest: null, // the room's newest round
-  round: null, // the round on screen: after its end it stays until the player goes on
-  draft: [], // for each place a button (an index into the round's keyboard), or null
-  place: null, // the place that the next button fills, or null
+  round: null, // the round on screen, which stays after it ends until the player moves on
+  draft: [], // an index into the emoji keyboard for each position, or null
+  place: null, // the position that the next emoji fills, or null
   base: null, // the scored guess that the draft was made from
   sent: null, // the last guess sent from here: its buttons, joined by commas, and its base
-  isRefused: false, // whether the server lets this player see the room no more
+  isRefused: false, // whether the server has denied access to the room
   isWaiting: false, // whether a guess waits for its score
   isLeaving: false, // whether the player wants to see the next round
 };
 
-/** Put a round on screen, with the draft from before a reload. */
+/** Switch to a round and restore its saved draft. */
 export function enterRound(round) {
   const saved = loadDraft(session.player, round?.id);
   state.round = round;
@@ -43,5 +43,5 @@ export function scoredDraft() {
   return state.round.findRow(state.draft);
 }
 
-/** Whether the draft is a scored guess with no place chosen. The erase button then clears it. */
+/** Whether erase clears the whole draft: it is already scored, and no position is selected. */
 export const isClearable = () => state.place === null && !!scoredDraft();

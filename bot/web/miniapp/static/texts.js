@@ -2,7 +2,7 @@
 
 const data = JSON.parse(document.getElementById("data").textContent);
 
-/** By the name of a size: how many places and how many emoji it has. */
+/** Maps each size name to [code length, number of emoji]. */
 export const sizes = data.sizes;
 
 /** The language of the Mini App. */
@@ -16,7 +16,7 @@ export function changeLanguage(tag) {
   location.replace(address);
 }
 
-// Scores and clocks have these digits in every language.
+// Use Latin digits in every language, to match scores and clocks.
 const numbers = new Intl.NumberFormat(`${language}-u-nu-latn`);
 const pluralRules = new Intl.PluralRules(language);
 
@@ -34,7 +34,7 @@ export function sizeText(name) {
   return text("size", { places, emoji_count: emojiCount });
 }
 
-/** Minutes and seconds, as 9:05. From an hour on also hours, as 1:09:05. */
+/** Format a duration as 9:05, or as 1:09:05 if it is an hour or longer. */
 export function clockText(ms) {
   const seconds = Math.floor(ms / 1_000);
   const minutes = Math.floor(seconds / 60);
@@ -54,6 +54,6 @@ export const percentOf = (points, worth) => Math.round(points / worth.length);
 
 export const pointsText = (points, worth) => `${percentOf(points, worth)}%`;
 
-/** What one emoji earns. A rounded value begins with ≈: six times 17% is not 100%. */
+/** Format the score of one emoji. Rounded values get ≈, as they won't add up to 100%. */
 export const worthText = (points, worth) =>
   (points % worth.length ? "≈" : "") + pointsText(points, worth);
