@@ -44,7 +44,7 @@ def describe_totals(totals: Totals) -> str:
         format_count(totals.groups, "group", "groups"),
         format_count(totals.players, "player", "players"),
         format_count(totals.rounds, "round", "rounds"),
-        format_count(totals.dailies, "daily", "dailies"),
+        format_count(totals.dailies, "daily puzzle", "daily puzzles"),
     ]
     return ", ".join(counts)
 
