@@ -1,1 +1,1 @@
-"""``make demo``: the real bot in a simulated chat, with a flood next door."""
+"""``make demo``: runs the real bot against a simulated Telegram, including a flooding group."""

@@ -1,4 +1,4 @@
-"""The friends solve the daily, so that you can watch your group's card change."""
+"""Simulated members solve the daily puzzle, to demonstrate the group results card."""
 
 import asyncio
 import itertools
@@ -15,7 +15,7 @@ _WRONG_GUESSES: Final = (3, 2, 3)
 
 
 class DailySolvers:
-    """Each new card gets one friend to solve the daily, until all of them have."""
+    """Makes one more simulated member solve the daily puzzle whenever a results card is posted."""
 
     def __init__(self, services: Services, chat: Chat, friends: list[User]) -> None:
         self._services = services
