@@ -1,4 +1,4 @@
-"""``python -m bot.cli`` is ``codemojex``."""
+"""Entry point for ``python -m bot.cli``, which is equivalent to ``codemojex``."""
 
 from bot.cli.main import main
 

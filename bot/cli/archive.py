@@ -1,4 +1,4 @@
-"""The file of a backup: a zip file with a manifest, the SQLite file and Redis's keys."""
+"""The backup format: a zip archive with a manifest, the SQLite database and a Redis key dump."""
 
 import asyncio
 import json
@@ -35,14 +35,15 @@ _READ_ERRORS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Unpacked:
-    """The files of a backup.
+    """The contents of an extracted backup.
 
     Attributes:
-        database: the SQLite file.
-        keys: the file for ``redis_dump``.
-        was_running: the bot was running, so it has probably sent the saved messages since.
-        job_count: how many guesses and updates the keys hold.
-        checksum: identifies this backup.
+        database: Path to the SQLite file.
+        keys: Path to the Redis key dump, in the format used by ``redis_dump``.
+        was_running: Whether the bot was running during the backup. If so, the messages in the saved
+            outbox have probably been sent already.
+        job_count: Number of guesses and updates in the key dump.
+        checksum: The CRCs of the archive members, used to identify this backup.
     """
 
     database: Path
@@ -53,10 +54,10 @@ class Unpacked:
 
 
 def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) -> Path:
-    """Write a backup of the embedded servers into an empty folder, and return its path.
+    """Back up the embedded Valkey and SQLite into an empty directory and return the archive path.
 
     Raises:
-        ProgramError: the database is damaged.
+        ProgramError: If the database is corrupt.
     """
     original = settings.data_dir / SQLITE_FILE
     damage = find_damage(original)
@@ -68,7 +69,7 @@ def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) 
     # Save the queue first. Scoring moves guesses from the queue to the database, so the opposite
     # order could miss a guess in both copies.
     job_count = _save_keys(settings, redis_url, folder)
-    with closing(sqlite3.connect(original)) as source:  # noqa: SIM117 - one step a line
+    with closing(sqlite3.connect(original)) as source:  # noqa: SIM117 - clearer when nested
         with closing(sqlite3.connect(folder / SQLITE_FILE)) as copy:
             source.backup(copy)
     manifest = {"version": version("codemojex"), "was_running": is_running, "jobs": job_count}
@@ -84,16 +85,17 @@ def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) 
 
 
 def _save_keys(settings: Settings, redis_url: str, folder: Path) -> int:
-    """Save the keys, and return the number of jobs.
+    """Dump the Redis keys into ``folder`` and return the number of queued guesses and updates.
 
-    They are read from a snapshot in a second server, because the first one keeps changing.
+    The live data keeps changing, so for consistency we load a snapshot into a temporary server and
+    dump that instead.
     """
     home = settings.data_dir
     try:
         with valkey.save_snapshot(home, redis_url).open("rb") as snapshot:
             valkey.place_snapshot(folder, snapshot)
     finally:
-        # A leftover snapshot would keep the data of players who are deleted later.
+        # Delete the snapshot, because /deleteme cannot remove personal data from it.
         (home / valkey.SNAPSHOT).unlink(missing_ok=True)
     binary = settings.valkey_server or valkey.choose_server(home)
     with valkey.EmbeddedValkey(folder, binary=binary) as server:
@@ -107,10 +109,11 @@ async def _count_jobs(redis_url: str) -> int:
 
 
 def unpack(file: Path, folder: Path) -> Unpacked:
-    """Extract a backup into a folder, and check it.
+    """Extract a backup into ``folder`` and validate it.
 
     Raises:
-        ProgramError: the file is unreadable, damaged, too old or too new, or the disk is full.
+        ProgramError: If the file is unreadable, corrupt or from an unsupported version, or if the
+            disk is full.
     """
     try:
         with ZipFile(file) as archive:

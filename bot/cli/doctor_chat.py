@@ -1,6 +1,7 @@
-"""``codemojex doctor --chat``: tries a board in a real chat.
+"""Implements ``codemojex doctor --chat``, which sends a test board to a real chat.
 
-It uses neither Redis nor the database, and receives no updates, so it can run beside the bot.
+The check does not use Redis or the database and does not fetch updates, so it is safe to run while
+the bot is running.
 """
 
 import json
@@ -29,10 +30,10 @@ from engine.ids import PLAYER, ROOM, ROUND, PlayerId, RoomId, RoundId
 from engine.service.play.views import Board
 
 _INVALID_ID: Final = "doctor-test"
-"""The test board's stand-in for an ID without its prefix. A press on it only shows a toast."""
+"""Placeholder ID suffix for the test board. It is invalid, so the buttons only show a toast."""
 _ROUND_MS: Final = 600_000
 _GENERAL_TOPIC: Final = 1
-"""Links name the General topic by this ID, which Telegram refuses in calls."""
+"""ID of the General topic in message links. The Bot API rejects it as ``message_thread_id``."""
 _CHECK_NETWORK: Final = "check the network, any proxy and CODEMOJEX_TELEGRAM_API, and try again"
 _ADD_BOT: Final = "add the bot to the group, and unban it first if it was banned"
 _ALLOW_MESSAGES: Final = "allow the bot to send messages in the group, or make it an admin"
@@ -55,7 +56,7 @@ _REMEDIES: Final = {
     "too many requests": "wait that many seconds, and try again",
     "message to edit not found": "exempt the bot from other bots that delete messages",
 }
-"""Advice for Telegram's errors, by lowercase fragments of their text. The first match applies."""
+"""Maps lowercase substrings of Bot API errors to suggested fixes. The first match is used."""
 
 
 class Report(Protocol):
@@ -67,14 +68,14 @@ class Report(Protocol):
 
 
 class _StepFailedError(Exception):
-    """A call failed, and the report has the reason."""
+    """Raised to abort a check after a failed Bot API call has been reported."""
 
 
 async def check_chat(report: Report, settings: Settings, chat_id: int, topic: int | None) -> None:
-    """Report the bot's rights in a chat, and whether it can send, edit and delete a board there.
+    """Check the bot's permissions in a chat, then send, edit and delete a test board there.
 
     Raises:
-        UnknownTokenError: Telegram rejects the token.
+        UnknownTokenError: If Telegram rejects the token.
     """
     async with open_bot(settings) as bot:
         with suppress(_StepFailedError):
@@ -88,11 +89,11 @@ class _ChatCheck:
         self._bot = bot
 
     async def run(self, chat_id: int, topic: int | None) -> None:
-        """Check the token, then the chat. Follow a group that has become a supergroup.
+        """Check the token and the chat, using the new chat ID if it migrated to a supergroup.
 
         Raises:
-            UnknownTokenError: Telegram rejects the token.
-            _StepFailedError: a call failed, and the report has the reason.
+            UnknownTokenError: If Telegram rejects the token.
+            _StepFailedError: If a Bot API call failed. The error has already been reported.
         """
         with self._step("check the token"):
             try:
@@ -119,7 +120,7 @@ class _ChatCheck:
         else:
             kind = "forum" if chat.is_forum else chat.type
             self._report.ok(f'{chat_id} is the {kind} "{format_title(chat.title or "")}"')
-            with suppress(_StepFailedError):  # the board may still work
+            with suppress(_StepFailedError):  # sending a board may still succeed
                 await self._check_rights(chat)
         if topic == _GENERAL_TOPIC:
             topic = None
@@ -134,7 +135,7 @@ class _ChatCheck:
             self._report.ok("the bot is an admin, so players can tap and type guesses")
         elif not _may_write(chat, member):
             self._report.problem(f"the bot is a member that may not write; {_ALLOW_MESSAGES}")
-        elif delay_s := chat.to_dict().get("slow_mode_delay"):  # the attribute's type is changing
+        elif delay_s := chat.to_dict().get("slow_mode_delay"):  # avoids a deprecated attribute type
             self._report.problem(
                 f"slow mode lets the bot send only one message every {delay_s} s, so "
                 "answers come late; make the bot an admin"
@@ -187,11 +188,13 @@ class _ChatCheck:
 
     @contextmanager
     def _step(self, action: str, fallback_remedy: str = _CHECK_NETWORK) -> Iterator[None]:
-        """Report a failed call. ``fallback_remedy`` applies if Telegram gives no reason.
+        """Catch a Bot API error in the block and report it with a suggested fix.
+
+        ``fallback_remedy`` is suggested when there is no error response, such as after a timeout.
 
         Raises:
-            _StepFailedError: the call failed.
-            ChatMigrated: the chat has a new ID.
+            _StepFailedError: If the call failed.
+            ChatMigrated: If the group was upgraded to a supergroup and has a new ID.
         """
         try:
             yield
@@ -202,8 +205,8 @@ class _ChatCheck:
             raise _StepFailedError from None
 
     def _explain(self, error: TelegramError, fallback_remedy: str) -> str:
-        """Describe a failed call and its remedy."""
-        # Quote the response itself, because python-telegram-bot rewords Telegram's errors.
+        """Return a description of a Bot API error and a suggested fix."""
+        # Use the raw response body, because python-telegram-bot rewrites error descriptions.
         body = cast("AiohttpRequest", self._bot.request).last_error_body
         try:
             response = json.loads(body)
@@ -224,14 +227,14 @@ def _find_remedy(status: int, description: str) -> str:
 
 
 def _may_write(chat: ChatFullInfo, member: ChatMember) -> bool:
-    """Whether a non-admin may write. That takes both its own permission and the chat's."""
+    """Return whether both the member and chat permissions let a non-admin send messages."""
     if isinstance(member, ChatMemberRestricted) and not member.can_send_messages:
         return False
     return chat.permissions is None or bool(chat.permissions.can_send_messages)
 
 
 def _build_sample_boards() -> tuple[Board, Board]:
-    """Return the board of a round that doesn't exist, before and after a guess."""
+    """Return two boards for a dummy round: one before and one after the first guess."""
     theme = themes.THEMES["fruits"]
     size = rules.SIZES["classic"]  # has the largest keyboard
     drawn = rules.draw(theme, size, random.SystemRandom())

@@ -1,4 +1,4 @@
-"""``codemojex history``: the audit trail."""
+"""The ``history`` command, which prints the audit log of operator actions."""
 
 from dataclasses import asdict
 from typing import Annotated, Final
