@@ -1,1 +1,1 @@
-"""Starts a process: its servers, queues and logs."""
+"""Process startup and shutdown: Redis and database connections, queues and logging."""

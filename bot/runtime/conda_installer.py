@@ -1,9 +1,10 @@
-"""Installs a package of conda-forge with its dependencies.
+"""Installs a conda-forge package and its dependencies.
 
-usage: ``python conda_installer.py SPEC LOCK FOLDER``
+Usage: ``python conda_installer.py SPEC LOCK FOLDER``
 
-Each line of LOCK is ``SHA256  SUBDIR/FILE``. Other platforms than linux-64 get the newest build
-that matches SPEC. This is a separate program so that rattler's threads and memory end with it.
+On linux-64, the files pinned in LOCK are installed (one ``SHA256  SUBDIR/FILE`` per line). Other
+platforms get the latest build that matches SPEC. This script runs as a subprocess so that rattler's
+threads and memory are released afterwards.
 """
 
 import asyncio
@@ -30,7 +31,7 @@ def _parse_record(line: str) -> rattler.RepoDataRecord:
 
 
 async def _install(spec: str, lock: str, folder: str) -> None:
-    # After one download has failed, the others still write to the cache.
+    # Ignore cleanup errors: if one download fails, others may still be writing to the cache.
     with TemporaryDirectory(dir=folder, ignore_cleanup_errors=True) as cache:
         if str(rattler.Subdir.current()) == LOCKED_PLATFORM:
             lines = Path(lock).read_text().splitlines()  # noqa: ASYNC240 - no other task runs

@@ -1,4 +1,4 @@
-"""Runs the tasks of a process until a signal or an error stops them."""
+"""Event loop setup, signal handling and graceful shutdown."""
 
 import asyncio
 import gc
@@ -14,7 +14,10 @@ T = TypeVar("T")
 
 
 async def run_until_one_ends(stop: asyncio.Event, *jobs: Coroutine[Any, Any, None]) -> None:
-    """Run ``jobs`` until the first ends, then set ``stop``, wait for the rest, and raise errors."""
+    """Run ``jobs`` concurrently until one finishes, then set ``stop`` and wait for the rest.
+
+    If any job failed, its exception is re-raised after all jobs have finished.
+    """
     tasks = [asyncio.create_task(job) for job in jobs]
     await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
     stop.set()
@@ -26,7 +29,8 @@ async def run_until_one_ends(stop: asyncio.Event, *jobs: Coroutine[Any, Any, Non
 def run_until_signal(main: Callable[[asyncio.Event], Coroutine[Any, Any, T]]) -> T:
     """Run ``main`` on a new event loop.
 
-    The first SIGINT or SIGTERM sets the event that ``main`` gets. The second ends the process.
+    The first SIGINT or SIGTERM requests a graceful shutdown by setting the event passed to
+    ``main``. A second signal exits immediately.
     """
 
     async def with_signals() -> T:
@@ -41,11 +45,12 @@ def run_until_signal(main: Callable[[asyncio.Event], Coroutine[Any, Any, T]]) ->
             asyncio.get_running_loop().add_signal_handler(number, handle, number)
         return await main(stop)
 
-    # Exclude imported modules from garbage collection. Rescanning them took a seventh of a busy
-    # process's time, with pauses of up to 250 ms.
+    # Exclude imported modules from garbage collection. Under load, rescanning them took a seventh
+    # of the run time and caused pauses of up to 250 ms.
     gc.freeze()
     gc.set_threshold(20_000)
-    # SQLite's thread needs the GIL several times per commit, and by default waits 5 ms each time.
+    # Shorten the GIL switch interval. The SQLite thread acquires the GIL several times per commit,
+    # and by default would wait 5 ms each time.
     sys.setswitchinterval(0.000_2)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         return runner.run(with_signals())

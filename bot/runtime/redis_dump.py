@@ -1,6 +1,7 @@
-"""Copies the game's Redis keys as plain commands.
+"""Dumps and restores Redis keys as plain commands.
 
-Snapshots and ``DUMP`` don't work between versions: Redis 7 refuses those of Valkey 9.
+RDB snapshots and ``DUMP`` payloads are not portable across versions. For example, Redis 7 cannot
+load those written by Valkey 9.
 """
 
 import json
@@ -17,9 +18,9 @@ from engine.lanes import RedisClient
 
 _BATCH_SIZE: Final = 500
 _ENCODING: Final = "latin-1"
-"""Maps each byte to one character, so that JSON can hold any value."""
+"""Latin-1 maps each byte to one character, so binary values can be stored in JSON."""
 _QUEUES: Final = f"emq:{{{GUESS_QUEUE}[.}}]*"
-"""Matches the keys of all three queues, and of their partitions."""
+"""SCAN pattern for the keys of the update, guess and message queues in all partitions."""
 _VERBS: Final = frozenset({"UNLINK", "SET", "RPUSH", "SADD", "HSET", "ZADD", "PEXPIREAT"})
 """The commands that `dump_key` writes."""
 
@@ -29,9 +30,9 @@ T = TypeVar("T")
 def save_keys(url: str, file: Path) -> None:
     """Save all keys as commands, one JSON array per line. The server must be idle.
 
-    Locks, leases and rate limits are left out, because they would only delay the next bot.
+    Locks, leases and rate limit state are skipped, because restoring them would only delay the bot.
     """
-    with Redis.from_url(url, decode_responses=True, encoding=_ENCODING) as redis:  # noqa: SIM117 - one step a line
+    with Redis.from_url(url, decode_responses=True, encoding=_ENCODING) as redis:  # noqa: SIM117 - clearer when nested
         with file.open("w") as lines:
             for key in redis.scan_iter(count=_BATCH_SIZE):
                 if not key.startswith(redis_keys.BLOCKING_PREFIXES):
@@ -39,8 +40,11 @@ def save_keys(url: str, file: Path) -> None:
 
 
 def dump_key(redis: Any, key: str) -> Iterator[list[Any]]:
-    """Yield the commands that recreate a key. ``redis`` is a synchronous, decoding client."""
-    expires_ms = redis.pexpiretime(key)  # read it first, because the key may expire meanwhile
+    """Yield the commands that recreate a key.
+
+    ``redis`` must be a synchronous client with ``decode_responses=True``.
+    """
+    expires_ms = redis.pexpiretime(key)  # read first, as the key may expire during the dump
     yield ["UNLINK", key]  # SCAN may return a key twice
     verb, entries = _read_entries(redis, key)
     for batch in _split(entries):
@@ -50,7 +54,7 @@ def dump_key(redis: Any, key: str) -> Iterator[list[Any]]:
 
 
 def _read_entries(redis: Any, key: str) -> tuple[str, Iterable[Iterable[Any]]]:
-    """Return the command that writes a key's type, and its arguments for each element."""
+    """Return the write command for the key's data type and the arguments for each element."""
     match redis.type(key):
         case "list":
             return "RPUSH", ([item] for item in redis.lrange(key, 0, -1))
@@ -68,7 +72,7 @@ def _read_entries(redis: Any, key: str) -> tuple[str, Iterable[Iterable[Any]]]:
 
 
 def check_commands(file: Path) -> None:
-    """Raise ``ValueError`` if a file has a line that `save_keys` would not write."""
+    """Validate a dump file. Raise ``ValueError`` if a line is not an allowed command."""
     with file.open() as lines:
         for number, line in enumerate(lines, 1):
             match json.loads(line):
@@ -85,14 +89,18 @@ async def load_keys(redis: RedisClient, file: Path) -> None:
             for line in batch:
                 verb, *arguments = json.loads(line)
                 pipeline.execute_command(verb, *(str(it).encode(_ENCODING) for it in arguments))
-            # The pipeline's own error would quote the command, which may hold personal data.
+            # With raise_on_error, redis-py adds the command to the error message, which could leak
+            # personal data.
             for reply in await pipeline.execute(raise_on_error=False):
                 if isinstance(reply, Exception):
                     raise reply
 
 
 async def count_jobs(redis: RedisClient) -> int:
-    """Count the guesses and updates in all states. Messages are rows of the outbox."""
+    """Count guess and update jobs in all states.
+
+    Message jobs are excluded because the outbox table is their source of truth.
+    """
     counts = {}
     async for key in redis.scan_iter(f"{_QUEUES}:jobs", count=_BATCH_SIZE):
         if MESSAGE_QUEUE.encode() not in key:
@@ -101,12 +109,18 @@ async def count_jobs(redis: RedisClient) -> int:
 
 
 async def has_game(redis: RedisClient) -> bool:
-    """Whether a bot has used this server. Commands such as `doctor` leave only other keys."""
+    """Return whether Redis contains an installation record or any queued guesses or updates.
+
+    Other keys are ignored because commands such as ``doctor`` also create them.
+    """
     return bool(await redis.exists(redis_keys.INSTALLATION) or await count_jobs(redis))
 
 
 async def delete_keys(redis: RedisClient) -> None:
-    """Delete the game's keys, except for the marker of a restore. Many servers forbid FLUSHDB."""
+    """Delete all Codemojex keys except the restore marker.
+
+    This uses SCAN because many servers disable FLUSHDB.
+    """
     for pattern in (f"{redis_keys.PREFIX}*", "codemojex:*", _QUEUES):
         async for key in redis.scan_iter(pattern, count=_BATCH_SIZE):
             if key != redis_keys.RESTORE.encode():

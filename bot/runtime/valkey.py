@@ -1,4 +1,4 @@
-"""Runs a Valkey server, for installations without a Redis."""
+"""Runs an embedded Valkey server as a subprocess when REDIS_URL is not set."""
 
 import contextlib
 import fcntl
@@ -28,7 +28,7 @@ VALKEY: Final = CondaPackage(
 )
 SNAPSHOT: Final = "dump.rdb"
 
-_MIN_MAJOR_VERSION: Final = 7  # the first with flags in Lua scripts
+_MIN_MAJOR_VERSION: Final = 7  # Redis 7 added Lua script flags
 _GUARD: Final = Path(__file__).with_name("valkey_guard.py")
 _LOCK_S: Final = 2.0
 _START_S: Final = 20.0
@@ -40,11 +40,12 @@ _MIN_FREE_BYTES: Final = 1_000_000
 class EmbeddedValkey:
     """A context manager that runs Valkey on a Unix socket.
 
-    Writes reach the disk before they are acknowledged. Entering blocks until the server is ready.
-    Enter from the main thread: the kernel stops the server when the starting thread exits.
+    Writes are fsynced before they are acknowledged. ``__enter__`` blocks until the server is ready.
+    Call it from the main thread, because Linux terminates the server when the thread that started
+    it exits.
 
     Raises:
-        ProgramError: the server can't start, or another process is using ``data_dir``.
+        ProgramError: If the server fails to start or another process is using ``data_dir``.
     """
 
     def __init__(
@@ -72,7 +73,7 @@ class EmbeddedValkey:
 
     @property
     def pid(self) -> int | None:
-        """The process id of the server, or None if it has ended."""
+        """The server PID, or None if it is not running."""
         if self._process is None or self._process.poll() is not None:
             return None
         return self._process.pid
@@ -99,7 +100,8 @@ class EmbeddedValkey:
             stack.callback(os.close, lock)
             self._acquire(lock)
             valkey_files.repair(self.data_dir)
-            # A socket's path has at most 107 bytes. The data directory and TMPDIR may be longer.
+            # Use /tmp because Unix socket paths are limited to 107 bytes, which the data directory
+            # or TMPDIR could exceed.
             socket_dir = tempfile.mkdtemp(prefix="codemojex-", dir="/tmp")
             stack.callback(shutil.rmtree, socket_dir, ignore_errors=True)
             self.url = f"unix://{socket_dir}/valkey.sock"
@@ -119,7 +121,7 @@ class EmbeddedValkey:
 
     def _acquire(self, lock: int) -> None:
         """Lock the data directory."""
-        # The server of a killed process may still be shutting down.
+        # Retry briefly, because after a crash the previous Valkey may still be shutting down.
         deadline_s = time.monotonic() + _LOCK_S
         while True:
             try:
@@ -147,7 +149,7 @@ class EmbeddedValkey:
                 stdout=log,
                 stderr=log,
                 pass_fds=(lock,),  # hold the lock until the server exits, even if we are killed
-                start_new_session=True,  # Ctrl-C must not end the server before this process
+                start_new_session=True,  # keep Ctrl-C from stopping the server before we finish
             )
 
     def _wait_until_ready(self, process: subprocess.Popen[bytes], binary: Path) -> None:
@@ -166,10 +168,11 @@ class EmbeddedValkey:
         raise ProgramError(f"the embedded Valkey did not start; {self._read_log_tail()}")
 
     def check_reachable(self) -> None:
-        """Ping the server on a new connection. This blocks, for up to 30 s.
+        """Ping the server on a new connection, blocking for up to 30 seconds.
 
         Raises:
-            ProgramError: the server has ended, has lost its socket, or was frozen and is killed.
+            ProgramError: If the server has exited, its socket file is missing, or the ping times
+                out. On timeout, the server is killed.
         """
         advice = "start again. No accepted guess is lost"
         if self._process is None or self.pid is None:
@@ -196,7 +199,8 @@ class EmbeddedValkey:
 
 
 def _ping(path: str) -> None:
-    # A connection fails while the server is ending. The next check reports that.
+    # Ignore connection errors, which occur while the server is shutting down. The next check
+    # detects that it has exited.
     with socket.socket(socket.AF_UNIX) as connection, contextlib.suppress(ConnectionError):
         connection.settimeout(_FROZEN_S)
         connection.connect(path)
@@ -213,7 +217,10 @@ def _stop(process: subprocess.Popen[bytes]) -> None:
 
 
 def end_with_this_process(*command: str) -> list[str]:
-    """Wrap a command so that it ends even if this process is killed. Its stdin must be a pipe."""
+    """Wrap a command so that it terminates when this process exits, even on SIGKILL.
+
+    The command must be started with a pipe as its stdin.
+    """
     method = "prctl" if sys.platform == "linux" else "stdin"
     return [sys.executable, "-I", "-S", str(_GUARD), method, str(os.getpid()), *command]
 
@@ -222,7 +229,7 @@ def save_snapshot(data_dir: Path, url: str) -> Path:
     """Run BGSAVE, wait for it, and return the path of the RDB file.
 
     Raises:
-        ProgramError: the snapshot could not be written.
+        ProgramError: If the snapshot could not be written.
     """
     with Redis.from_url(url) as client:
         snapshots = client.info("persistence")["rdb_saves"]
@@ -238,7 +245,7 @@ def save_snapshot(data_dir: Path, url: str) -> Path:
 
 
 def place_snapshot(data_dir: Path, snapshot: IO[bytes]) -> None:
-    """Write a snapshot where a new server looks for its append-only file."""
+    """Install an RDB snapshot as the AOF base file, so that a new server loads it at startup."""
     folder = data_dir / valkey_files.FOLDER
     folder.mkdir(parents=True)
     with (folder / "appendonly.aof.1.base.rdb").open("wb") as base:
@@ -251,7 +258,7 @@ def make_data_dir(path: Path) -> None:
     """Create the data directory and its lock file.
 
     Raises:
-        ProgramError: the directory is not writable.
+        ProgramError: If the directory is not writable.
     """
     try:
         path.mkdir(parents=True, exist_ok=True)
@@ -264,17 +271,18 @@ def make_data_dir(path: Path) -> None:
 
 
 def choose_server(data_dir: Path) -> Path:
-    """Return the server for a data directory, and download it if necessary.
+    """Return the server executable for a data directory, downloading it if necessary.
 
-    A directory stays with its first server, because versions cannot always read each other's files.
+    A directory is pinned to the server that created it, because data files are not always
+    compatible between Redis and Valkey versions.
 
     Raises:
-        ProgramError: no server is known to be able to read the directory.
+        ProgramError: If no compatible server is available.
     """
     choice = data_dir / "server-path"
     if choice.exists():
         binary = Path(choice.read_text(errors="replace").strip())
-        if not binary.is_absolute():  # a power cut has left the file empty, or full of zeros
+        if not binary.is_absolute():  # the file can be empty or zero-filled after a power failure
             return _find_server_on_path() or _require_valkey(data_dir)
         if not binary.is_file():
             raise ProgramError(
@@ -302,10 +310,12 @@ def _require_valkey(data_dir: Path) -> Path:
 
 
 def provide_server() -> Path:
-    """Return the server for new data: Valkey, or else a server from PATH.
+    """Return the server executable for a new data directory.
+
+    Prefers Valkey from conda-forge, and falls back to Valkey or Redis on PATH.
 
     Raises:
-        ProgramError: there is neither.
+        ProgramError: If neither is available.
     """
     try:
         return VALKEY.choose(_find_server_on_path)
@@ -328,7 +338,7 @@ def _find_server_on_path() -> Path | None:
 
 
 def find_running_valkey(data_dir: Path) -> str | None:
-    """Return the address of the server that another process runs in ``data_dir``, or None."""
+    """Return the URL of the embedded Valkey running in ``data_dir``, or None if there is none."""
     try:
         with (data_dir / "lock").open() as lock:
             fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
@@ -339,7 +349,7 @@ def find_running_valkey(data_dir: Path) -> str | None:
     return None
 
 
-if __name__ == "__main__":  # `make setup` tries the download, even if it has failed before
+if __name__ == "__main__":  # run by `make setup`; retries a previously failed download
     VALKEY.fallback.unlink(missing_ok=True)
     try:
         provide_server()
