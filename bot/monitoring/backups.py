@@ -1,4 +1,4 @@
-"""Keeps the time and the size of the last backup in Redis."""
+"""Stores the time and size of the last backup in Redis."""
 
 from typing import Any
 
@@ -10,7 +10,7 @@ from engine.lanes import RedisClient
 
 
 async def record_backup(redis: RedisClient, size_bytes: int) -> None:
-    """Replace the record of the last backup. Its time is now, by the clock of Redis."""
+    """Record the size of a completed backup, timestamped with the Redis server time."""
     now_s, _ = await redis.time()
     await redis.hset(
         redis_keys.LAST_BACKUP, mapping={"made_ms": now_s * 1_000, "size_bytes": size_bytes}
@@ -18,7 +18,7 @@ async def record_backup(redis: RedisClient, size_bytes: int) -> None:
 
 
 async def describe_last_backup(redis: RedisClient, now_ms: int) -> str:
-    """Return the last backup's age and size in English, or advice if none is recorded."""
+    """Describe the age and size of the last backup, or link to the runbook if there is none."""
     backup: Any = await redis.hgetall(redis_keys.LAST_BACKUP)
     if not backup:
         return "No backup yet. See docs/runbook.md#back-up-and-restore"

@@ -1,7 +1,7 @@
-"""Remembers across restarts that a process ended with an error, so that it is reported once.
+"""Records fatal errors across restarts, so that a crash loop triggers only one alert.
 
-The record is both a file and a Redis key: Redis may be unavailable, and a container has no
-persistent disk.
+The exit time is stored in both a file and a Redis key, because Redis may be unavailable and a
+container may have no persistent disk.
 """
 
 import time
@@ -14,11 +14,15 @@ from engine.lanes import REDIS_ERRORS, clients
 
 _FILE: Final = "last-exit"
 _RESTART_LOOP_S: Final = 600
-"""Exits within this time belong to one restart loop. Kubernetes waits up to five minutes."""
+"""Exits less than this far apart count as one crash loop. Kubernetes backs off up to 5 minutes."""
 
 
 async def record_exit(settings: Settings) -> bool:
-    """Record this exit. Return whether to report it: it was recorded, and began a restart loop."""
+    """Record a fatal exit and return whether an alert should be sent.
+
+    Returns True only for the first exit of a crash loop. Returns False if the exit could not be
+    recorded, because every restart would otherwise send an alert.
+    """
     file = settings.data_dir / _FILE
     now_s = time.time()
     previous_s = 0.0
@@ -27,7 +31,7 @@ async def record_exit(settings: Settings) -> bool:
     is_recorded = False
     with suppress(OSError):
         settings.data_dir.mkdir(parents=True, exist_ok=True)
-        file.touch()  # an empty file fits on a full disk
+        file.touch()  # an empty file can be created even if the disk is full
         is_recorded = True
     if settings.redis_url is not None:
         with suppress(*REDIS_ERRORS, OSError):
@@ -39,7 +43,7 @@ async def record_exit(settings: Settings) -> bool:
 
 
 async def forget_exit(settings: Settings) -> bool:
-    """Delete the record. Return whether there was one."""
+    """Delete the exit record and return whether one existed."""
     was_recorded = False
     with suppress(OSError):
         (settings.data_dir / _FILE).unlink()
