@@ -15,15 +15,18 @@ from engine.service.core.context import Services
 from engine.service.operators import actions, overview, status
 
 MAX_ROOMS: Final = 1_000
-"""The most rooms that one action may affect.
+"""Maximum number of rooms in one bulk action.
 
-Each room needs a transaction, and proxies typically time out after a minute.
+Each room needs its own transaction, and proxies typically time out after a minute.
 """
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A room with the number of its waiting or dead guesses. A deleted room has no title."""
+    """A room affected by an action, with its number of waiting or dead-lettered guesses.
+
+    ``title`` is None if the room has been deleted.
+    """
 
     id: RoomId
     title: str | None
@@ -64,13 +67,14 @@ async def _count_waiting_by_room(services: Services, query: ActionQuery) -> dict
 
 
 async def run_action(services: Services, operator: Operator, form: ActionForm) -> None:
-    """Apply a confirmed action to the form's rooms. A failure doesn't undo earlier rooms.
+    """Apply a confirmed action to each room in the form.
 
-    A drain without a player also drops waiting updates.
+    If it fails partway, rooms that were already processed are not rolled back. Draining a whole
+    room, rather than one player, also deletes its queued updates.
 
     Raises:
-        HTTPException: 400 if the form for limits is empty, 404 if none of the rooms exists any
-            more. Actions on dead letters don't need their rooms to exist.
+        HTTPException: 400 if the limits form is empty, or 404 if all the rooms have been deleted.
+            Dead-letter actions also work on deleted rooms.
     """
     match form.verb:
         case Verb.PAUSE | Verb.RESUME:
@@ -93,9 +97,9 @@ async def run_action(services: Services, operator: Operator, form: ActionForm) -
 
 
 async def _find_remaining_rooms(services: Services, form: ActionForm) -> list[RoomId]:
-    """Return the form's rooms that still exist.
+    """Return the IDs of the submitted rooms that still exist.
 
-    ``/deleteme`` may have deleted a private room since the confirmation was shown.
+    ``/deleteme`` may have deleted a private room since the confirmation page was shown.
     """
     rooms = await directory.read_rooms(services, form.rooms)
     if not rooms:

@@ -59,9 +59,10 @@ _log = structlog.get_logger(__name__)
 
 
 class Console:
-    """The console's ASGI app. Event streams close on ``stop`` so they don't delay shutdown.
+    """The ASGI app for the operator console.
 
-    The plots have a history only while ``trends`` runs.
+    Event streams close when ``stop`` is set, so they don't delay shutdown. The caller must run
+    ``trends`` in the background to collect data for the charts.
     """
 
     def __init__(self, services: Services, settings: Settings, stop: asyncio.Event) -> None:
@@ -94,7 +95,8 @@ class Console:
             Route("/sign-out", self._sign_out, methods=["GET", "POST"]),
             Route("/static/{name}", self._send_file),
         ]
-        # Limit the body here: ``__call__`` would log the error of an outer limit as a bug.
+        # Enforce the body size limit in this router. If outer middleware enforced it, ``__call__``
+        # would catch the resulting exception and log it as a bug.
         self._router = Router(routes, redirect_slashes=False, max_body_size=MAX_BODY_BYTES)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -135,16 +137,22 @@ class Console:
         return HTMLResponse(self._sign_in_page)
 
     async def _open_session(self, request: Request) -> Response:
-        """Exchange the token in a header, which other sites can't send, for a cookie."""
+        """Exchange a sign-in token for a session cookie.
+
+        The token is passed in a header, which cross-site requests cannot set.
+        """
         token = read_credentials(request.headers).removeprefix("Bearer ")
         grant = access.Grant.from_token(self._key, token)
         self._requests.spend(grant.issued_ms)
-        with suppress(*SERVER_ERRORS):  # the next page checks again, and explains the outage
+        with suppress(*SERVER_ERRORS):  # the next page load checks again and shows the error
             await self._refuse_revoked(grant)
         return access.open_session(token, is_https=self._is_https)
 
     async def _sign_out(self, request: Request) -> Response:
-        """Ask for confirmation. Then revoke the link, because the cookie is a copy of it."""
+        """Show a confirmation page on GET, and sign out on POST.
+
+        Signing out revokes the sign-in link, because the session cookie contains the same token.
+        """
         grant = await self._authenticate(request)
         if request.method != "POST":
             access.require_navigation(request)
@@ -171,7 +179,7 @@ class Console:
     async def _render_events(
         self, template: str, view: View, parameters: QueryParams, grant: access.Grant
     ) -> AsyncGenerator[str, None]:
-        """Yield the page's live HTML as server-sent events while the link is valid."""
+        """Yield HTML updates as server-sent events until the link expires or is revoked."""
         interval_s: float = _REFRESH_S
         while not await is_set_within(self._stop, interval_s) and not grant.is_expired:
             started_s = time.monotonic()
@@ -185,7 +193,7 @@ class Console:
                 html = self._render(template, grant=grant, **context)
             spent_s = time.monotonic() - started_s
             yield f"data:{json.dumps(html)}\n\n"
-            # Refresh a slow page less often: operators watch it when the servers are busy.
+            # Refresh less often when rendering is slow, to avoid adding load to a busy system.
             interval_s = min(max(_REFRESH_S, 10 * spent_s), _MAX_INTERVAL_S)
 
     async def _show_confirmation(self, request: Request) -> Response:

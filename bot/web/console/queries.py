@@ -28,7 +28,7 @@ M = TypeVar("M", bound=BaseModel)
 
 
 class RoomsQuery(BaseModel):
-    """The search text and the kind of room by which the list of rooms is filtered."""
+    """Query parameters for filtering the room list."""
 
     search: _Text = ""
     kind: RoomKind = "all"
@@ -39,20 +39,20 @@ class RoomsQuery(BaseModel):
 
 
 class RoomQuery(BaseModel):
-    """The query of a room's page."""
+    """Query parameters for the room detail page."""
 
     room: _Room
 
 
 class HistoryQuery(BaseModel):
-    """The query of the history page. By default it selects the newest entries of all rooms."""
+    """Query parameters for the history page. Defaults to the latest entries for all rooms."""
 
     room: _Room | None = None
     older_than: _Action | None = None
 
 
 class ActionQuery(RoomsQuery):
-    """An action to confirm. If ``room`` is None, it applies to all rooms matching the filter."""
+    """An action to confirm. Without a room ID, it applies to all rooms matching the filter."""
 
     verb: _RoomVerb
     room: _Room | None = None
@@ -60,9 +60,10 @@ class ActionQuery(RoomsQuery):
 
 
 class ActionForm(BaseModel):
-    """A confirmed action. It lists its rooms, since the filter may match other rooms by now.
+    """The form submitted to confirm an action.
 
-    An empty limit or plan stays as it is.
+    Rooms are listed explicitly because the filter results may have changed since the confirmation
+    page was shown. Blank limit and plan fields leave the current values unchanged.
     """
 
     verb: _RoomVerb

@@ -20,9 +20,10 @@ from engine.service.core.limits import SCORING_BATCH
 
 
 def place_points(history: list[Point], current: float, min_top: float) -> list[tuple[float, float]]:
-    """Return the last minute and the current value in a 100 by 100 box whose right edge is now.
+    """Convert the last minute of samples and the current value to 100x100 SVG coordinates.
 
-    The top edge is the highest value, but at least ``min_top``.
+    The current value is at the right edge. The y-axis runs from zero to the largest value or
+    ``min_top``, whichever is greater.
     """
     recent = [point for point in history if point.age_s <= WINDOW_S]
     recent.append(Point(age_s=0, value=current))
@@ -38,7 +39,7 @@ def place_points(history: list[Point], current: float, min_top: float) -> list[t
 
 @cache
 def load_templates() -> Environment:
-    """Build the console's Jinja environment. It escapes HTML, and fails on undefined names."""
+    """Build the Jinja environment, with autoescaping and errors for undefined variables."""
     templates = Environment(
         loader=PackageLoader("bot.web.console"),
         autoescape=True,
@@ -64,7 +65,7 @@ def load_templates() -> Environment:
 
 
 def hash_style(templates: Environment) -> str:
-    """Hash the style for the Content-Security-Policy. It is inline, which saves a request."""
+    """Return the Content-Security-Policy hash of the CSS, which is inlined to save a request."""
     style = templates.get_template("style.css").render()
     digest = hashlib.sha256(style.encode()).digest()
     return f"sha256-{base64.b64encode(digest).decode()}"

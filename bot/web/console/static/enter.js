@@ -1,4 +1,4 @@
-// Exchanges the token of a link for a cookie, and takes the token out of the address bar.
+// Exchanges the sign-in token for a session cookie and removes it from the address bar.
 
 async function enter() {
   const token = location.hash.slice(1);
@@ -14,6 +14,6 @@ async function enter() {
   }
 }
 
-// A second link in the same tab loads no new document.
+// Opening another sign-in link in this tab only changes the fragment and doesn't reload the page.
 addEventListener("hashchange", enter);
 enter();

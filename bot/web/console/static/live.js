@@ -1,4 +1,4 @@
-// Keeps the figures current. Each event of the stream is the HTML of the page's live part.
+// Live page updates. Each server-sent event contains new HTML for the #live element.
 
 const RETRY_MS = 2000;
 const SILENCE_MS = 15000;
@@ -16,7 +16,7 @@ function setTimer(action, delayMs) {
 function connect() {
   stream?.close();
   clearTimeout(timer);
-  // Browsers open only six connections to a server, for all tabs together.
+  // Hidden tabs stay disconnected, because browsers allow only six connections per host.
   if (document.hidden) return;
   stream = new EventSource(live.dataset.stream + location.search);
   stream.onmessage = show;
@@ -32,7 +32,8 @@ function show(event) {
   setTimer(recover, SILENCE_MS);
 }
 
-// EventSource gives up after an error of the proxy, and doesn't tell the status.
+// EventSource doesn't reconnect after an HTTP error from a proxy and doesn't expose the status
+// code, so reconnect manually and fetch the page to detect an expired session.
 async function recover() {
   stream.close();
   staleNotice.hidden = false;
@@ -42,8 +43,8 @@ async function recover() {
   if (response?.status === 401) location.reload();
 }
 
-// Changes only the nodes that differ, so focus, selected text and a click in progress survive.
-// A link with another address is replaced: a click in progress must not reach another room.
+// Updates only the DOM nodes that changed, to preserve focus, text selection and clicks in
+// progress. A link whose href changed is replaced, so that a click cannot open the wrong room.
 function updateChildren(parent, newParent) {
   const oldNodes = [...parent.childNodes];
   for (const node of [...newParent.childNodes]) {
