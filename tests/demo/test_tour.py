@@ -14,7 +14,7 @@ from tests.demo.running import start_demo
 _STORY = (
     r"1\. A player guesses",
     r"Bot: +🧩 Round 1",
-    r"lane PLR\w{11} of the room ROM\w{11}",
+    r"lane PLR\w{11} of room ROM\w{11}",
     r"2\. An admin pauses the room",
     r"Bot: +Alex · The game is paused",
     r"Alex: (\S+)\n +Bot: +\1 \d+%",
@@ -50,7 +50,7 @@ async def test_ctrl_c_ends_the_tour_without_a_verdict(tmp_path: Path) -> None:
 
 
 def test_failed_check_fails_the_tour(capsys: pytest.CaptureFixture[str]) -> None:
-    checks = [_Check("Kept", "1", is_kept=True), _Check("Broken", "2", is_kept=False)]
+    checks = [_Check("Kept", "1", has_passed=True), _Check("Broken", "2", has_passed=False)]
     with pytest.raises(ProgramError, match="a check has failed"):
         _show_checks(checks)
     assert "FAILED  Broken: 2" in capsys.readouterr().out
