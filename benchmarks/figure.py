@@ -14,7 +14,7 @@ from bot.runtime.valkey import EmbeddedValkey
 class Figure:
     """A measured value, and its ratio to the baseline named in ``beside``.
 
-    ``aim`` is what docs/reliability.md promises, in words such as "at most 10 s".
+    ``aim`` is the guarantee in docs/reliability-tests.md, such as "at most 10 s".
     """
 
     what: str
