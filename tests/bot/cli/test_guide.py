@@ -52,7 +52,7 @@ async def test_guide_works_from_installation_to_rollback(tmp_path: Path) -> None
     program.mkdir()
     (program / ".venv").symlink_to(sys.prefix)
     (tmp_path / "before-upgrade.zip").touch()  # from an earlier upgrade
-    commands = read_commands("From a token to a service") + read_commands("Upgrade")
+    commands = read_commands("Install with systemd") + read_commands("Upgrade")
     async with FakeTelegram() as telegram:
         script = STUBS + commands.replace("123456:ABC-DEF", telegram.token)
         environment = {
