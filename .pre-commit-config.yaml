@@ -1,5 +1,5 @@
-# The quick checks of `make check`, before a commit: `.venv/bin/pre-commit install` turns them on.
-# Every hook is the program in .venv, so versions are the lock files'. Only Biome is downloaded, once.
+# Runs the fast checks before each commit. Enable with `.venv/bin/pre-commit install`. The hooks use
+# the tools in .venv, so their versions match the lock files. Biome is downloaded on first use.
 minimum_pre_commit_version: "4.0"
 
 repos:

@@ -1,4 +1,4 @@
-# The demo on PostgreSQL with two workers. It makes up its token, and ignores your .env.
+# Runs the demo on PostgreSQL with two workers. It generates a fake token and ignores your .env.
 #
 #   docker compose -f demo/compose.yml up --build     then open http://127.0.0.1:8000
 
@@ -6,10 +6,10 @@ name: codemojex-demo
 
 x-program: &program
   image: codemojex-demo
-  pull_policy: never # the service `migrate` builds it
+  pull_policy: never # built by the `migrate` service
   init: true
   entrypoint: [python, -m, demo.guess_queue]
-  working_dir: /var/tmp # has the .env with the token
+  working_dir: /var/tmp # contains the .env file with the generated token
   volumes: ["./:/src/demo:ro", "../testbed:/src/testbed:ro", "token:/var/tmp"]
   environment:
     PYTHONPATH: /src

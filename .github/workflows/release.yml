@@ -35,7 +35,7 @@ jobs:
               --tag "codemojex:$architecture" \
               --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
           done
-      - name: Check that each image runs, and has the version of the tag
+      - name: Check that each image runs and matches the tagged version
         run: |
           for architecture in $ARCHITECTURES; do
             run=(docker run --rm --platform "linux/$architecture")
@@ -44,10 +44,10 @@ jobs:
               echo "::error::The tag is $GITHUB_REF_NAME, but pyproject.toml builds $found."
               exit 1
             fi
-            # This loads the compiled packages, and runs SQL with them.
+            # Run the migrations to check that native extensions load on this architecture.
             "${run[@]}" --env DATABASE_URL=sqlite:////tmp/check.sqlite "codemojex:$architecture" migrate
           done
-      - name: Push the images under one name
+      - name: Push the multi-architecture image
         env:
           TOKEN: ${{ github.token }}
         run: |

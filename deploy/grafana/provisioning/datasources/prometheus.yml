@@ -1,4 +1,4 @@
-# Connects the Grafana of docker-compose.yml to its Prometheus.
+# Adds the Prometheus service in docker-compose.yml as a Grafana data source.
 apiVersion: 1
 datasources:
   - name: Prometheus
