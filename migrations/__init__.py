@@ -1,1 +1,1 @@
-"""Migrations of the database, and the code that applies them."""
+"""Database migrations and the code that applies them."""

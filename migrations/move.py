@@ -1,4 +1,4 @@
-"""Copies a game from SQLite to PostgreSQL, in one transaction."""
+"""Copies all data from SQLite to PostgreSQL in a single transaction."""
 
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
@@ -16,14 +16,14 @@ _BATCH_SIZE: Final = 2_000
 
 
 class Target:
-    """An open transaction on PostgreSQL. Migrations and other moves wait until it ends."""
+    """A transaction on the destination PostgreSQL database that holds the migration lock."""
 
     def __init__(self, database: Database, sql: AsyncConnection) -> None:
         self._database = database
         self._sql = sql
 
     async def has_rows(self) -> bool:
-        """Whether any of the game's tables has a row. The schema may be old or missing."""
+        """Return whether any application table has rows. The schema may be old or missing."""
         names = await self._sql.run_sync(lambda sql: sa.inspect(sql).get_table_names())
         for name in metadata.tables.keys() & names:
             if await self._sql.scalar(sa.select(sa.exists().select_from(sa.table(name)))):
@@ -51,16 +51,16 @@ class Target:
 
 @asynccontextmanager
 async def open_target(database: Database) -> AsyncIterator[Target]:
-    """Open the transaction of a move. It commits at the end, or rolls back on an error."""
+    """Open a transaction on the destination database. Commit on exit, or roll back on error."""
     async with open_transaction(database) as sql:
         await lock_migrations(sql)
-        # The caller loads Redis in this transaction, which may take minutes.
+        # The caller restores Redis while this transaction is open, which may take minutes.
         await sql.exec_driver_sql("SET LOCAL idle_in_transaction_session_timeout = '1h'")
         yield Target(database, sql)
 
 
 async def count_rows(sql: Connection) -> dict[str, int]:
-    """Count the rows of each table, by its name."""
+    """Return the row count of each table, keyed by table name."""
     counts = {}
     for name, table in sorted(metadata.tables.items()):
         found = await sql.execute(sa.select(sa.func.count()).select_from(table))
@@ -69,7 +69,7 @@ async def count_rows(sql: Connection) -> dict[str, int]:
 
 
 def _clean_row(table: sa.Table, row: Sequence[Any]) -> dict[str, Any]:
-    """Return a row's values by column key, without the NUL characters that PostgreSQL refuses."""
+    """Convert a row to a dict, removing NUL characters because PostgreSQL rejects them."""
     values = dict(zip(table.c.keys(), row, strict=True))
     for key, value in values.items():
         if isinstance(value, str):

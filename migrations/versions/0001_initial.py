@@ -1,11 +1,11 @@
-"""Every table, as of version 0.1."""
+"""Create the initial schema, as of version 0.1."""
 
 from functools import partial
 
 import sqlalchemy as sa
 from alembic import op
 
-revision = "20261228_installation"  # databases of version 0.1 have this ID
+revision = "20261228_installation"  # must match the revision stored by version 0.1
 down_revision = None
 
 _ID = sa.String(14).with_variant(sa.String(14, collation="C"), "postgresql")

@@ -39,7 +39,7 @@ def upgrade() -> None:
 
 
 def _rule_out_zeros() -> None:
-    """In open rounds, rule out the emoji of guesses that scored 0. Earlier hints stay."""
+    """In open rounds, rule out the emoji of guesses that scored 0. Keep existing hints."""
     sql = op.get_bind()
     ruled_out: dict[str, set[str]] = {}
     for round_id, hints, guess in sql.execute(_SELECT_ZEROS):

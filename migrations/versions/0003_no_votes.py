@@ -1,4 +1,4 @@
-"""Drop the votes to end a round, and the unsent messages about them."""
+"""Remove voting to end a round, and delete unsent vote messages."""
 
 import sqlalchemy as sa
 from alembic import op
@@ -6,7 +6,7 @@ from alembic import op
 revision = "20261229_no_votes"
 down_revision = "20261229_marks"
 
-# /deleteme rewrites a body with spaces after its colons.
+# Match both JSON formats, because /deleteme reserializes message bodies with spaces after colons.
 _DELETE_MESSAGES = "DELETE FROM outbox WHERE body LIKE :compact OR body LIKE :spaced"
 
 

@@ -1,4 +1,4 @@
-"""Drop the streaks and records of rounds. Only each player's number of wins stays."""
+"""Drop round streaks and room records, keeping only the win count per player."""
 
 from alembic import op
 

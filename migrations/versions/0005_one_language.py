@@ -1,4 +1,4 @@
-"""Store a player's chosen language only in their private chat."""
+"""Move the language preference from ``players`` to the private chat row in ``chats``."""
 
 import sqlalchemy as sa
 from alembic import op

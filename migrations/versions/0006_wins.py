@@ -1,4 +1,4 @@
-"""Keep each player's wins in a room in ``leaderboards``, as week -1."""
+"""Move win counts from ``player_records`` to ``leaderboards``, using the sentinel week -1."""
 
 from alembic import op
 

@@ -1,4 +1,4 @@
-"""Keep each player's latest guess of a round in ``standings``."""
+"""Add ``standings.last_seq``, the sequence number of the player's latest guess in the round."""
 
 import sqlalchemy as sa
 from alembic import op

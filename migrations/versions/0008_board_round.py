@@ -1,4 +1,4 @@
-"""Remember which round a room's board shows."""
+"""Add ``rooms.board_round``, the ID of the round shown in the current board message."""
 
 import sqlalchemy as sa
 from alembic import op

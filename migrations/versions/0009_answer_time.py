@@ -1,4 +1,4 @@
-"""Store with each answer when the bot received its typed guess."""
+"""Add ``outbox.received_ms``, the arrival time of a typed guess, to measure reply latency."""
 
 import sqlalchemy as sa
 from alembic import op

@@ -1,6 +1,7 @@
-"""Store under which channel post a room plays.
+"""Add ``rooms.commented_post``, the channel post whose comment thread hosts the game.
 
-Version 0.4 kept that in Redis. 0 tells version 0.5 to look there.
+Version 0.4 stored this in Redis. Existing group rooms get the placeholder 0, which tells version
+0.5 to read the value from there.
 """
 
 import sqlalchemy as sa

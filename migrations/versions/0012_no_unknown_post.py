@@ -1,4 +1,4 @@
-"""Clear the marker of migration 0010. Only version 0.5 replaced it with the room's channel post."""
+"""Replace the ``commented_post = 0`` placeholder, which only version 0.5 resolved, with NULL."""
 
 from alembic import op
 
