@@ -42,7 +42,7 @@ async def test_schema_version_mismatch_is_reported_and_changes_nothing(database_
         await sql.execute(text("CREATE TABLE alembic_version (version_num VARCHAR(32) NOT NULL)"))
         await sql.execute(text("INSERT INTO alembic_version VALUES ('9999')"))
     for look in (upgrade, check_schema):
-        with pytest.raises(WrongSchemaError, match=r"schema 9999, .*run the version that made it"):
+        with pytest.raises(WrongSchemaError, match=r"revision 9999 .*that last migrated it"):
             await look(database)
     await database.close()
 
