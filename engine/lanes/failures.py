@@ -1,4 +1,4 @@
-"""Tracks the failed calls of one worker."""
+"""Tracks handler failures within a worker."""
 
 import time
 from collections.abc import Iterable
@@ -9,10 +9,11 @@ from engine.lanes.jobs import Job
 
 
 class Failures:
-    """Remembers what has failed on this worker, and whether the worker may be sick.
+    """Tracks which jobs and groups have failed on this worker, and whether it may be unhealthy.
 
     Attributes:
-        may_be_sick: whether a call has failed slowly, and no call has succeeded since it began.
+        may_be_sick: True if a handler call took a long time to fail, and no call has succeeded
+            since it started.
     """
 
     def __init__(self) -> None:
@@ -21,7 +22,7 @@ class Failures:
         self.may_be_sick = False
 
     def record_success(self, jobs: Iterable[Job]) -> None:
-        """Forget the failures of these jobs and of their groups."""
+        """Mark the worker as healthy, and clear the failures for these jobs and their groups."""
         self._last_success_s = time.monotonic()
         self.may_be_sick = False
         if not self._failing_ids:
@@ -31,20 +32,23 @@ class Failures:
             self._failing_ids.pop(job.group, None)
 
     def record_failed_group(self, group: str) -> None:
-        """Count a group as failing until one of its jobs succeeds here."""
+        """Mark a group as failing until one of its jobs succeeds on this worker."""
         self._failing_ids[group] = None
 
     def record_failed_job(self, job: Job) -> None:
-        """Count a job's group as failing in each claim that contains this job."""
+        """Mark a job as failing, so that its group is isolated whenever the job is claimed."""
         self._failing_ids[job.id] = None
 
     def record_slow_failure(self, started_s: float) -> None:
-        """Note a call that began at a time of the monotonic clock, and took long to fail."""
+        """Mark the worker as possibly unhealthy, unless a call has succeeded since ``started_s``.
+
+        ``started_s`` is the monotonic start time of the failed call.
+        """
         if self._last_success_s < started_s:
             self.may_be_sick = True
 
     def find_failing_groups(self, jobs: Iterable[Job]) -> set[str]:
-        """Return the failing groups among the groups of these jobs."""
+        """Return the group IDs of jobs where either the job or its group is marked as failing."""
         failing = self._failing_ids
         if not failing:
             return set()

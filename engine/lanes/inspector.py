@@ -1,4 +1,4 @@
-"""Reads a queue without changing its jobs or limits."""
+"""Read-only queries on a queue."""
 
 import heapq
 import sys
@@ -23,7 +23,7 @@ _KEYS: Final = {State.SCHEDULED: "schedule", State.IN_FLIGHT: "active", State.DE
 
 
 class Inspector:
-    """Counts and lists the jobs of a queue, and reads its clock. Get it as `Lanes.inspector`."""
+    """Provides job counts, job listings and the queue clock. Available as `Lanes.inspector`."""
 
     def __init__(self, scripts: Scripts, default_ceiling: int) -> None:
         self._scripts = scripts
@@ -32,19 +32,19 @@ class Inspector:
         self._default_ceiling = default_ceiling
 
     async def now_us(self) -> int:
-        """Read the queue's monotonic clock, which counts from 1970 and also sets `Job.seq`."""
+        """Return the monotonic queue time in Unix microseconds, as used for `Job.seq`."""
         return int(await self._scripts.run("now"))
 
     async def read_clock_lead_us(self) -> int:
-        """Read how far the queue's clock was ahead of its host's at the last `now_us`.
+        """Return the offset of the queue clock from the Redis system clock at the last `now_us`.
 
-        It is 0 unless the host's clock was set back.
+        The offset is 0 unless the system clock was set back.
         """
         (ahead_us,) = await self._server.run(("HGET", f"{self._prefix}state", "ahead"))
         return int(ahead_us or 0)
 
     async def has_dedup_key(self, group: str, dedup: str) -> bool:
-        """Whether a group has an idempotency key. The key's job may be completed."""
+        """Return whether an idempotency key exists in a group, even if its job has completed."""
         (count,) = await self._server.run(("EXISTS", f"{self._prefix}d:{ids.check(group)}:{dedup}"))
         return bool(count)
 
@@ -54,10 +54,11 @@ class Inspector:
         return Depth(*counts)
 
     def build_backlog_key(self, group: str) -> str:
-        """Return the key that says when a group last had a backlog, in microseconds of `now_us`.
+        """Return the Redis key that stores when a group last had a backlog, as a `now_us` time.
 
-        It is set when an enqueue leaves 50 or more jobs waiting, and when a pause ends with any
-        jobs waiting. It expires after an hour. `read_keys` reads those of several queues at once.
+        The key is set when an enqueue leaves 50 or more jobs waiting, or when a group is resumed
+        with any jobs waiting. It expires after an hour. Use `read_keys` to fetch the keys for
+        several queues in one round trip.
         """
         return f"{self._prefix}g:{group}:backlog"
 
@@ -67,7 +68,10 @@ class Inspector:
         return int(count)
 
     async def count_lane(self, lane: str, groups: Iterable[str]) -> dict[str, int]:
-        """Count a lane's waiting jobs by group, without zeros. A count can be slightly too high."""
+        """Estimate the number of waiting jobs in a lane, for each of the given groups.
+
+        Groups with a count of zero are omitted. Counts can be slightly too high.
+        """
         ids.check(lane, argument="lane")
         depths: dict[str, int] = {}
         for batch in split_for_scripts(map(ids.check, groups)):
@@ -76,20 +80,21 @@ class Inspector:
         return {group: depth for group, depth in depths.items() if depth}
 
     async def find_oldest_us(self, state: State, group: str) -> int | None:
-        """Return the lowest `Job.seq` of a group's jobs in a state, or None if it has none.
+        """Return the lowest `Job.seq` for a group and state, or None if there are no such jobs.
 
-        Only the group's first 1,000 jobs are compared, unless the state is `State.WAITING`.
+        For states other than `State.WAITING`, only the first 1,000 jobs are checked.
         """
-        if state is State.WAITING:  # these entries begin with `seq`, so no payload is read
+        if state is State.WAITING:  # these entries include `seq`, so skip loading the jobs
             entries = await self.read_entries(state, group)
             return min(map(find_pending_seq, entries), default=None)
         records = await self.browse(state, group, SCRIPT_BATCH_SIZE)
         return min((record.seq for record in records), default=None)
 
     async def find_stuck_groups(self, limit_ms: int) -> set[str]:
-        """Return the groups that are held or in flight, and stuck. See `GroupStats.is_stuck`.
+        """Return the IDs of stuck groups, as defined by `GroupStats.is_stuck`.
 
-        If more than 1,000 groups are in flight, only a random sample of that size is checked.
+        Only groups that are on hold or have jobs in flight are checked. If more than 1,000 groups
+        have jobs in flight, a random sample of 1,000 is used.
         """
         check_range("limit_ms", limit_ms, 0)
         in_flight, held = await self._server.run(
@@ -100,9 +105,9 @@ class Inspector:
         return {group.id for group in groups if group.is_stuck(limit_ms)}
 
     async def count_busy_groups(self) -> int:
-        """Count the groups on the ring plus the groups with jobs in flight.
+        """Return the number of ready groups plus the number of groups with jobs in flight.
 
-        Unless the queue is exclusive, a group can count twice.
+        In a non-exclusive queue, a group may be counted twice.
         """
         counts = await self._server.run(
             ("ZCARD", f"{self._prefix}served"), ("ZCARD", f"{self._prefix}gactive")
@@ -110,7 +115,7 @@ class Inspector:
         return sum(counts)
 
     async def count_due_jobs(self, within_ms: int) -> int:
-        """Count the scheduled jobs that become due within this time."""
+        """Count the scheduled jobs that are due within ``within_ms``."""
         check_range("within_ms", within_ms, 0)
         until_us = await self.now_us() + within_ms * 1_000
         (count,) = await self._server.run(("ZCOUNT", f"{self._prefix}schedule", "-inf", until_us))
@@ -119,10 +124,12 @@ class Inspector:
     async def browse(
         self, state: State, group: str | None = None, count: int = 100
     ) -> list[Record]:
-        """Read the first jobs in a state: waiting jobs by turn, others by `Record.at_ms`.
+        """List up to ``count`` jobs in the given state.
+
+        Waiting jobs are returned in queue order. Other jobs are ordered by `Record.at_ms`.
 
         Raises:
-            BadId: waiting jobs were requested without a ``group``.
+            BadId: If waiting jobs are requested without a ``group``.
         """
         entries = await self.read_entries(state, group, count)
         if not entries:
@@ -134,16 +141,16 @@ class Inspector:
         )
         records = []
         for job_id, job, score in zip(job_ids, stored, scores, strict=True):
-            if job is not None and score is not None:  # None: it has just left this state
+            if job is not None and score is not None:  # None if the job changed state concurrently
                 at_ms = 0 if state is State.WAITING else int(float(score)) // 1000
                 records.append(parse_record(job_id, job, state, at_ms))
         return records
 
     async def stats(self, top: int = 10, groups: Iterable[str] = ()) -> Stats:
-        """Describe the queue, its ``top`` deepest groups, and ``groups``.
+        """Return queue totals, with details for the ``top`` largest groups and for ``groups``.
 
-        This reads every group with a backlog. The totals are read last, and atomically, so a job
-        that is claimed meanwhile still appears in them.
+        This reads every group that has waiting jobs. The totals are read last and atomically, so
+        they include jobs that are claimed during the call.
         """
         check_range("top", top, 0, sys.maxsize)
         depths = await self.count_waiting_by_group()
@@ -166,8 +173,8 @@ class Inspector:
         )
 
     async def count_waiting_by_group(self) -> dict[str, int]:
-        """Count the waiting jobs of every group that has some, even if it can't be served."""
-        # One command, because a group that moves between these keys could be missed.
+        """Return the number of waiting jobs for each non-empty group, including blocked groups."""
+        # Read all keys in one command, to avoid missing a group that moves between them.
         keys = [self._prefix + key for key in ("served", "gactive", "held", "paused")]
         (found,) = await self._server.run(("ZUNION", len(keys), *keys))
         counts = {}
@@ -179,7 +186,7 @@ class Inspector:
         return counts
 
     async def find_groups_with_limits(self) -> set[str]:
-        """Return the groups that have a ceiling, a weight, a cap or a pause."""
+        """Return the groups that are paused or have a custom ceiling, weight or cap."""
         found = await self._server.run(
             ("ZRANGE", f"{self._prefix}glimit", 0, -1),
             ("ZRANGE", f"{self._prefix}gweight", 0, -1),
@@ -191,14 +198,17 @@ class Inspector:
     async def read_entries(
         self, state: State, group: str | None = None, count: int = sys.maxsize
     ) -> list[bytes]:
-        """Read a state's first entries, of a group or the whole queue, as in ``functions.lua``."""
+        """Return up to ``count`` raw sorted set members for a state, optionally for one group.
+
+        See ``functions.lua`` for their format.
+        """
         check_range("count", count, 0, sys.maxsize)
         if group is not None:
             ids.check(group, argument="group")
         if group is not None and state is not State.WAITING:
             return list(await self._scripts.run("read_entries", _KEYS[state], group, count))
         key = self._build_key(state, group)
-        if count == 0:  # ZRANGE would take -1 for the last entry
+        if count == 0:  # ZRANGE 0 -1 would return all entries
             return []
         (entries,) = await self._server.run(("ZRANGE", key, 0, count - 1))
         return list(entries)

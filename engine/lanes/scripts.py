@@ -7,9 +7,9 @@ from typing import Any, Final, TypeVar
 from engine.lanes.server import Command, Server, load_script_sha
 
 SCRIPT_BATCH_SIZE: Final = 1_000
-"""The most jobs or groups in one call of a script.
+"""The maximum number of jobs or groups per script call.
 
-A script blocks the server, and Lua's ``unpack`` is limited to about 8,000 values.
+Scripts block Redis while they run, and Lua's ``unpack`` is limited to about 8,000 values.
 """
 
 _T = TypeVar("_T")
@@ -17,14 +17,14 @@ _T = TypeVar("_T")
 
 @dataclass(frozen=True, slots=True)
 class Scripts:
-    """Runs the Lua scripts on one queue's keys. A verb is the name of a file in ``lua/``."""
+    """Runs Lua scripts against one queue. ``verb`` is the name of a script in ``lua/``."""
 
     server: Server
     prefix: str
-    """The beginning of all keys of the queue."""
+    """The prefix for all Redis keys in the queue."""
 
     def build_call(self, verb: str, *args: str | bytes | int) -> Command:
-        """Build a script's command, so that `Server.run` can send it together with others."""
+        """Build the EVALSHA command for a script, so that it can be pipelined with `Server.run`."""
         return ("EVALSHA", load_script_sha(verb), 1, self.prefix, *args)
 
     async def run(self, verb: str, *args: str | bytes | int) -> Any:

@@ -1,7 +1,7 @@
 #!lua flags=allow-oom
--- Deletes finished jobs and frees their slots. Stale leases are ignored.
+-- Deletes finished jobs and ends their leases. Stale leases are ignored.
 --
--- Arguments: leases, as one JSON array, because redis-py encodes each argument in Python
+-- Arguments: leases, as one JSON array to avoid the per-argument encoding overhead of redis-py
 -- Reply:     nil
 -- Writes:    jobs, active, gactive, state, ring, served, wake
 local leases, groups = end_leases(cjson.decode(ARGV[1]))

@@ -1,6 +1,7 @@
 #!lua flags=no-writes
--- Counts the waiting jobs of one lane in several groups. A lane has one job a turn, so the count
--- is the number of turns from the group's first waiting job to the lane's last.
+-- Estimates the number of waiting jobs in a lane, for each of the given groups. Jobs in a lane have
+-- consecutive turn numbers, so this counts the turns from the first waiting job in the group to the
+-- last job in the lane. The estimate can be too high.
 --
 -- Arguments: lane, then groups
 -- Reply:     a count per group

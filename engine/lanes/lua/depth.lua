@@ -1,5 +1,5 @@
 #!lua flags=no-writes
--- Counts the jobs of a group.
+-- Counts the jobs in a group by state.
 --
 -- Arguments: group
 -- Reply:     { waiting, scheduled, in_flight }

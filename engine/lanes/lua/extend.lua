@@ -2,7 +2,7 @@
 -- Renews leases.
 --
 -- Arguments: lease_us, then leases
--- Reply:     per lease its previous deadline, or nil if it is stale
+-- Reply:     the previous deadline of each lease, or nil for a stale lease
 -- Writes:    active, state
 local deadline = advance_clock(0) + ARGV[1]
 local leases = { unpack(ARGV, 2) }

@@ -1,7 +1,7 @@
 #!lua flags=allow-oom
--- Ends a group's hold and moves it to the head of the ring. A group that is blocked, for example by
--- its ceiling, goes there when it joins the ring again. To prevent starvation, the order stays as
--- it is once any group has waited longer than `starvation_limit_us`.
+-- Prioritizes a group by clearing its hold and moving it to the head of the ring. If the group is
+-- blocked, for example by its ceiling, it is moved to the head when it next joins the ring. To
+-- prevent starvation, it is not moved if any group has waited longer than `starvation_limit_us`.
 --
 -- Arguments: group, starvation_limit_us
 -- Reply:     nil

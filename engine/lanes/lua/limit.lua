@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- Sets how many jobs of a group may be in flight.
+-- Sets the maximum number of in-flight jobs for a group.
 --
 -- Arguments: group, ceiling (empty for the queue's default)
 -- Reply:     nil

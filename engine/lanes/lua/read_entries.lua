@@ -1,8 +1,8 @@
 #!lua flags=no-writes
--- Reads a group's first entries from a sorted set that all groups share.
+-- Reads the first entries that belong to a group from a queue-wide sorted set.
 --
 -- Arguments: the key without its prefix (active, schedule or dead), group, count
--- Reply:     up to `count` entries, in the key's order
+-- Reply:     up to `count` entries, ordered by score
 -- Writes:    nothing
 local key = base .. ARGV[1]
 local group = ARGV[2]

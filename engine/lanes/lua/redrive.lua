@@ -1,5 +1,5 @@
 #!lua
--- Returns dead letters to their lanes and clears their failures.
+-- Requeues dead-lettered jobs and resets their failure counts.
 --
 -- Arguments: job IDs
 -- Reply:     the number of redriven jobs

@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- Returns leased jobs to their original turns without counting a failure.
+-- Requeues leased jobs at their original positions without recording a failure.
 --
 -- Arguments: error (empty for none), then leases; stale ones are ignored
 -- Reply:     nil

@@ -1,6 +1,6 @@
 #!lua flags=allow-oom
--- Ends a group's pause, but not its hold. The paused time is excluded from the group's pace.
--- Jobs that the pause has held back count as a backlog, however few they are.
+-- Resumes a paused group. Any hold stays in effect. The time spent paused is excluded from the
+-- throughput estimate. If the group has any waiting jobs, it is marked as backlogged for metrics.
 --
 -- Arguments: group
 -- Reply:     nil

@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- Ends the pause of the whole queue.
+-- Resumes a paused queue.
 --
 -- Arguments: none
 -- Reply:     nil

@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- Ends the lease of a failed job, and schedules a retry or makes it a dead letter.
+-- Ends the lease on a failed job, and either schedules a retry or dead-letters the job.
 --
 -- Arguments: lease, error, delay_us (empty for exponential backoff), max_attempts (0 for no limit)
 -- Reply:     0 stale lease, 1 retry scheduled, 2 dead letter

@@ -1,5 +1,5 @@
 #!lua flags=no-writes
--- Reads the statistics of groups.
+-- Reads per-group statistics.
 --
 -- Arguments: groups
 -- Reply:     per group { waiting, in_flight, ceiling, weight, oldest_us, oldest_payload, lease_us,
@@ -10,7 +10,7 @@ local function read_score(key, group, default)
   return tonumber(call('ZSCORE', base .. key, group) or default)
 end
 
--- There are only as many leases as the workers can run at once.
+-- Reading all leases is cheap, because their number is limited by worker concurrency.
 local leases = {}
 for _, group in ipairs(ARGV) do leases[group] = {} end
 for _, lease in ipairs(call('ZRANGE', base .. 'active', 0, -1)) do
@@ -24,8 +24,9 @@ local function read_lease_us(group)
   return now - claimed
 end
 
--- Returns a group's oldest job, and whether a job at the head of the group has an error. Each lane's
--- oldest job is in flight, in the group's current turn or in the next. A turn is sorted by age.
+-- Returns the oldest job in a group, and whether any of the jobs examined has a recorded error. A
+-- full scan isn't needed: the oldest job in each lane is in flight, released, or in the current or
+-- next turn, and jobs with the same turn number are sorted by age.
 local function read_head(group)
   local ids = {}
   for i, lease in ipairs(leases[group]) do ids[i] = job_of(lease) end

@@ -1,5 +1,5 @@
 #!lua flags=no-writes
--- Reads the totals of the queue, all at the same moment.
+-- Reads the queue totals atomically.
 --
 -- Reply:     { waiting, scheduled, in_flight, dead, is_paused, longest_wait_us, expirations,
 --            failures }
