@@ -9,12 +9,14 @@ V = TypeVar("V")
 
 
 class Batcher(Generic[K, V]):
-    """Runs one batch at a time. Requests that arrive meanwhile form the next batch.
+    """Batches concurrent requests. Those that arrive while a batch is running go in the next one.
 
-    ``run`` takes up to ``limit`` requests and returns their results in order. If it raises, every
-    caller in the batch gets the error. Cancelling one caller does not affect the others. Cancelling
-    the last caller cancels ``run``, which could otherwise reconnect a client that was just closed.
-    The pattern is DataLoader's: https://github.com/graphql/dataloader#batching
+    ``run`` takes up to ``limit`` requests and returns their results in order. If it raises, the
+    exception propagates to every caller in the batch. Cancelling one caller does not affect the
+    others. If all callers are cancelled, ``run`` is cancelled too, so that it can't reconnect a
+    client that was just closed.
+
+    This is the DataLoader pattern: https://github.com/graphql/dataloader#batching
     """
 
     def __init__(self, run: Callable[[list[K]], Awaitable[list[V]]], limit: int) -> None:
@@ -29,7 +31,7 @@ class Batcher(Generic[K, V]):
         future: asyncio.Future[V] = loop.create_future()
         self._requests.append((request, future))
         if self._task is None or self._task.done():
-            # A new task, since the first caller may be cancelled.
+            # Use a separate task, so that the batch continues if the first caller is cancelled.
             self._task = loop.create_task(self._run_batches(self._requests))
         self._callers += 1
         try:
@@ -43,8 +45,8 @@ class Batcher(Generic[K, V]):
         task = self._task
         self._task = None
         self._requests.clear()
-        self._requests = []  # the cancelled task keeps the old list, so it takes no new request
-        # Repeat, because redis-py can swallow a cancellation before Python 3.12.
+        self._requests = []  # use a new list, so the cancelled task can't pick up new requests
+        # Cancel repeatedly, because redis-py can swallow a cancellation before Python 3.12.
         while task is not None and task.cancel():
             await asyncio.wait([task], timeout=0.1)
 

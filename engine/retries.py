@@ -1,4 +1,4 @@
-"""The retry policy for outages: exponential backoff with jitter, for as long as it takes."""
+"""The retry policy for outages: unlimited retries with exponential backoff and jitter."""
 
 import asyncio
 from collections.abc import Callable
@@ -10,7 +10,7 @@ from cachetools import TTLCache
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception, wait_random_exponential
 
 MAX_BACKOFF_S: Final = 2
-"""The longest wait for a server or the network. A failover takes only a few seconds."""
+"""The maximum delay between retries. It is short because a failover takes only a few seconds."""
 
 _recent_warnings: Final = TTLCache[tuple[str, ...], None](maxsize=1_000, ttl=60)
 
@@ -28,10 +28,10 @@ def retry_forever(
     stop: asyncio.Event | None = None,
     **log_fields: str,
 ) -> AsyncRetrying:
-    """Build a policy that logs and retries transient errors, and raises all others.
+    """Build a policy that logs and retries transient errors, and re-raises all others.
 
-    ``stop`` only cuts a wait short, so the retried function must return once it is set.
-    Concurrent tasks must not share a policy.
+    Setting ``stop`` interrupts the backoff but doesn't end the retries, so the retried function
+    must check it and return. Don't share a policy between concurrent tasks.
     """
 
     async def sleep(seconds: float) -> None:
@@ -50,7 +50,7 @@ def retry_forever(
 
 
 def build_backoff(max_backoff_s: float = MAX_BACKOFF_S) -> wait_random_exponential:
-    """Build exponential waits with "full jitter".
+    """Build an exponential backoff strategy with full jitter.
 
     https://aws.amazon.com/blogs/architecture/exponential-backoff-and-jitter/
     """
@@ -60,7 +60,7 @@ def build_backoff(max_backoff_s: float = MAX_BACKOFF_S) -> wait_random_exponenti
 def log_outage(event: str, **fields: str) -> None:
     """Log a warning, unless this process has logged the same one in the last minute.
 
-    In an outage, a hundred tasks may fail every second.
+    This avoids flooding the log during an outage, when many tasks fail every second.
     """
     warning = (event, *fields.values())
     if warning not in _recent_warnings:
@@ -69,15 +69,15 @@ def log_outage(event: str, **fields: str) -> None:
 
 
 def summarize_error(error: BaseException | None) -> str:
-    """Return an error's type and first line. Later lines may quote a statement or a row."""
+    """Return the exception type and first message line. Later lines may contain SQL or data."""
     first_line = ""
-    with suppress(Exception):  # a handler's error may have a broken __str__
+    with suppress(Exception):  # the exception may have a broken __str__
         first_line = str(error).partition("\n")[0]
     return f"{type(error).__name__}: {first_line}"
 
 
 async def is_set_within(event: asyncio.Event, seconds: float) -> bool:
-    """Wait until ``event`` is set, but no longer than ``seconds``."""
+    """Wait up to ``seconds`` for an event, and return whether it is set."""
     with suppress(TimeoutError):
         async with asyncio.timeout(seconds):
             await event.wait()

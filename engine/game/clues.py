@@ -1,4 +1,4 @@
-"""What a round tells its players beside the scores: marks, and emoji that are ruled out."""
+"""Hints revealed during a round: per-position marks and eliminated emoji."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -7,17 +7,20 @@ from typing import Final
 from engine.game.rules import FULL_PLACE, STEP, Mark, count_points, is_probe, mark_places
 
 MISSES_FOR_MARKS: Final = 3
-"""The best guess gets marks when this many guesses in a row fail to beat it."""
+"""The number of consecutive guesses without improvement before the best guess gets hints."""
 
 EmojiIds = tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Clues:
-    """The public state of a round, in IDs of emoji. Dailies have none.
+    """The hints revealed so far in a round, as emoji IDs. Not used for daily puzzles.
 
-    ``best`` is the first guess that reached the highest score, and is empty before the first guess.
-    ``misses`` counts the guesses that failed to beat it. ``marked`` has the oldest guess first.
+    Attributes:
+        best: The earliest guess with the highest score, or empty if there is none yet.
+        misses: The number of later guesses that failed to beat ``best``.
+        marked: The guesses that have received per-position hints, oldest first.
+        ruled_out: The emoji that are known not to be in the secret code.
     """
 
     best: EmojiIds = ()
@@ -27,12 +30,12 @@ class Clues:
 
     @property
     def last_marked(self) -> EmojiIds:
-        """The marked guess that the board shows. It is empty before the first marks."""
+        """The most recent guess to receive hints, or an empty tuple if there is none."""
         return self.marked[-1] if self.marked else ()
 
 
 def add_guess(clues: Clues, secret: EmojiIds, guess: EmojiIds) -> Clues:
-    """Return the clues after a guess that nobody has tried before. Call it in scoring order."""
+    """Return the updated clues after a non-duplicate guess. Must be called in scoring order."""
     points = count_points(secret, guess)
     if points == 0:
         clues = _rule_out(clues, find_absent_at_zero(guess))
@@ -50,14 +53,15 @@ def add_guess(clues: Clues, secret: EmojiIds, guess: EmojiIds) -> Clues:
 
 
 def mark_last(clues: Clues, secret: EmojiIds) -> tuple[Mark, ...]:
-    """Return the marks of the last marked guess, or none."""
+    """Return the per-position hints for ``clues.last_marked``, or an empty tuple."""
     return mark_places(secret, clues.last_marked) if clues.marked else ()
 
 
 def find_absent_at_zero(guess: Sequence[str]) -> set[str]:
-    """Return the emoji that a score of 0 rules out.
+    """Return the emoji that cannot be in the secret code, given that the guess scored 0.
 
-    At six places, the first and the last emoji also earn nothing if they belong at the other end.
+    In a six-emoji code, the first and last emoji can't be eliminated, because they also score 0 if
+    they belong at the opposite end.
     """
     if STEP * (len(guess) - 1) < FULL_PLACE:
         return set(guess)

@@ -32,15 +32,15 @@ def find_emoji(bare_text: str) -> list[str]:
 
 
 def count_emoji(text: str) -> int:
-    """Count emoji as people see them: one that is joined from several counts once."""
+    """Count the emoji in a string, treating each zero-width joiner sequence as one emoji."""
     return len(_JOINED_EMOJI.findall(text))
 
 
 def replace_emoji(text: str, replace: Callable[[str], str]) -> str:
-    """Replace each emoji as people see it: one that is joined from several counts once."""
+    """Apply ``replace`` to each emoji, treating each zero-width joiner sequence as one emoji."""
     return _JOINED_EMOJI.sub(lambda match: replace(match[0]), text)
 
 
 def split_at_emoji(bare_text: str) -> list[str]:
-    """List the text before, between and after the emoji. A part may be empty."""
+    """Split a string using emoji as separators. The result may contain empty strings."""
     return _EMOJI.split(bare_text)

@@ -1,4 +1,4 @@
-"""Operators' actions and room filters, as values."""
+"""Value types for operator actions and room filters."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -11,7 +11,7 @@ Values = Mapping[str, int | str | None]
 
 
 class Verb(StrEnum):
-    """The kind of an operator's action, as stored in the audit trail."""
+    """The type of an operator action, as stored in the audit trail."""
 
     PAUSE = "pause"
     RESUME = "resume"
@@ -32,10 +32,10 @@ class Operator:
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """An operator's change, with the values before and after it.
+    """A change made by an operator, with the old and new values.
 
-    ``target`` is the ID of a room, ``plan NAME``, ``all rooms``, or names console links.
-    ``player`` is set if a drain deleted only the guesses of this player.
+    ``target`` is a room ID, ``plan NAME``, ``all rooms`` or a description of console login links.
+    ``player_id`` is set if a drain was limited to one player's guesses.
     """
 
     verb: Verb
@@ -47,7 +47,7 @@ class Action:
 
 @dataclass(frozen=True, slots=True)
 class HistoryEntry:
-    """An audit trail entry. ``title`` is the room's current title, or None without a room."""
+    """An audit trail entry. ``title`` is the current title of the target room, if any."""
 
     id: ActionId
     at_ms: int
@@ -61,9 +61,10 @@ RoomKind = Literal["all", "paused", "limited", "unreachable"]
 
 @dataclass(frozen=True, slots=True)
 class RoomFilter:
-    """Selects the rooms that an operator wants to list.
+    """Filter criteria for listing rooms.
 
-    ``search`` is a room ID, Telegram's chat ID, or a case-insensitive part of a chat's title.
+    ``search`` matches a room ID, a Telegram chat ID, or a case-insensitive substring of the chat
+    title.
     """
 
     search: str = ""

@@ -1,4 +1,4 @@
-"""Sizes, scoring and the seal of a round."""
+"""Difficulty levels, scoring and hash commitments for secret codes."""
 
 import hashlib
 import random
@@ -10,18 +10,18 @@ from typing import Final
 from engine.game.themes import Theme
 
 FULL_PLACE: Final = 100
-"""Points for an emoji in its place."""
+"""Points awarded for an emoji in the correct position."""
 STEP: Final = 20
-"""Points lost for each position between an emoji and its correct place."""
+"""Points deducted for each position that an emoji is away from the correct one."""
 ROUND_STARS: Final = 3
-"""What a won round earns on the leaderboards, if two or more people played."""
+"""Leaderboard stars awarded for winning a round with at least two players."""
 
 
 @dataclass(frozen=True, slots=True)
 class Size:
     """A difficulty level. ``par`` is the number of guesses a perfectly logical player needs.
 
-    ``max_guesses`` is None if a round takes any number of guesses.
+    ``max_guesses`` is None if guesses are unlimited.
     """
 
     name: str
@@ -32,7 +32,7 @@ class Size:
 
     @property
     def full_score(self) -> int:
-        """The points of a winning guess, which has every emoji in its place."""
+        """The maximum score, awarded when every emoji is in the correct position."""
         return FULL_PLACE * self.places
 
 
@@ -41,14 +41,14 @@ SIZES: Final[Mapping[str, Size]] = {
     "normal": Size("normal", places=5, emoji=12, par=6),
     "classic": Size("classic", places=6, emoji=16, par=7),
 }
-"""The sizes of regular rounds by name, from the smallest to the largest."""
+"""The difficulty levels for regular rounds, keyed by name, from easiest to hardest."""
 DAILY: Final = Size("daily-5", places=5, emoji=10, par=4, max_guesses=6)
-"""The size reserved for dailies."""
+"""The difficulty level used for daily puzzles."""
 ALL_SIZES: Final[Mapping[str, Size]] = {**SIZES, DAILY.name: DAILY}
 
 
 def find_size(places: int) -> Size:
-    """Return the size in ``SIZES`` whose code has this length. There must be one."""
+    """Return the entry in ``SIZES`` with the given code length, which must exist."""
     return next(size for size in SIZES.values() if size.places == places)
 
 
@@ -59,9 +59,10 @@ def next_size(size: Size) -> Size:
 
 
 def count_points(secret: Sequence[str], guess: Sequence[str]) -> int:
-    """Score a guess in points.
+    """Return the score for a guess, in points.
 
-    An emoji earns 100 in its place, 20 less for each place away, and 0 if it is not in the code.
+    Each emoji earns 100 points in the correct position, 20 fewer for each position it is off, and 0
+    if it is not in the secret code.
     """
     points = 0
     for place, emoji_id in enumerate(guess):
@@ -71,7 +72,7 @@ def count_points(secret: Sequence[str], guess: Sequence[str]) -> int:
 
 
 class Mark(StrEnum):
-    """What a daily says about one place of a guess."""
+    """A Wordle-style hint for one position in a guess."""
 
     IN_PLACE = "in_place"
     ELSEWHERE = "elsewhere"
@@ -79,9 +80,9 @@ class Mark(StrEnum):
 
 
 def mark_places(secret: Sequence[str], guess: Sequence[str]) -> tuple[Mark, ...]:
-    """Mark each emoji of a guess as in place, elsewhere or absent.
+    """Mark each emoji in a guess as correct, misplaced or absent.
 
-    Unlike in Wordle, every copy of an emoji that is in the code is green or yellow.
+    Unlike in Wordle, extra occurrences of an emoji in the secret code are never marked as absent.
     """
     marks = []
     for hidden, guessed in zip(secret, guess, strict=True):
@@ -95,26 +96,26 @@ def mark_places(secret: Sequence[str], guess: Sequence[str]) -> tuple[Mark, ...]
 
 
 def percent(points: int, places: int) -> int:
-    """Return the score that players see: points / places, rounded half up."""
+    """Convert points to the percentage shown to players, rounding half up."""
     return (2 * points + places) // (2 * places)
 
 
 def count_daily_stars(guess_count: int) -> int:
-    """Return the stars for a solved daily.
+    """Return the number of stars awarded for solving a daily puzzle.
 
-    The maximum is 5, so copying the answer earns no more than solving it in two guesses.
+    The maximum is 5, so copying the solution earns no more than solving it in two guesses.
     """
     return min(7 - guess_count, 5)
 
 
 def is_probe(guess: Sequence[str]) -> bool:
-    """Whether a guess repeats an emoji. A probe is scored, but never leads the board."""
+    """Return whether a guess repeats an emoji. Such guesses are scored but can't take the lead."""
     return len(set(guess)) < len(guess)
 
 
 @dataclass(frozen=True, slots=True)
 class Draw:
-    """A round's random values: IDs of emoji, and a nonce of 32 hex digits."""
+    """The randomly generated values for a round: emoji IDs and a 32-digit hex nonce."""
 
     theme: Theme
     keyboard: tuple[str, ...]
@@ -123,14 +124,14 @@ class Draw:
 
     @property
     def seal(self) -> str:
-        """The hash with which players can check afterwards that the secret never changed."""
+        """The hash commitment that lets players verify that the secret code was not changed."""
         return compute_seal(self.secret, self.nonce)
 
 
 def draw(theme: Theme, size: Size, rng: random.Random) -> Draw:
-    """Pick a keyboard from the theme, a secret from the keyboard, and a 128-bit nonce.
+    """Randomly choose the keyboard emoji, a secret code made from them, and a 128-bit nonce.
 
-    Neither the keyboard nor the secret repeats an emoji.
+    Neither the keyboard nor the secret code contains duplicates.
     """
     keyboard = tuple(rng.sample(theme.emoji_ids, size.emoji))
     secret = tuple(rng.sample(keyboard, size.places))
@@ -138,5 +139,5 @@ def draw(theme: Theme, size: Size, rng: random.Random) -> Draw:
 
 
 def compute_seal(secret: Sequence[str], nonce: str) -> str:
-    """Seal a secret: lower-case hex SHA-256 of its emoji's IDs and the nonce, joined by 0x1E."""
+    """Return the SHA-256 hex digest of the secret emoji IDs and the nonce, joined by 0x1E."""
     return hashlib.sha256("\x1e".join((*secret, nonce)).encode()).hexdigest()

@@ -1,25 +1,25 @@
-"""Streaks of consecutive solved dailies, for chats and players."""
+"""Calculates daily puzzle streaks for chats and players."""
 
 from collections.abc import Collection
 from typing import Final, NamedTuple
 
 MILESTONES: Final = (3, 7, 14, 30, 100)
-"""Streaks that are celebrated."""
+"""The streak lengths, in days, that are announced as milestones."""
 _WEEK: Final = 7
 
 
 class Streaks(NamedTuple):
-    """The current and the longest streak, in solved days. ``current`` is 0 after a break."""
+    """The current and longest streaks, in days. ``current`` is 0 if the streak was broken."""
 
     current: int
     best: int
 
 
 def measure_streaks(solved_days: Collection[int], today: int) -> Streaks:
-    """Measure streaks up to ``today``, which does not count as missed yet.
+    """Calculate the current and longest streaks. An unsolved ``today`` doesn't count as missed.
 
-    One missed day in any seven is forgiven, but adds nothing to the streak. A second one ends the
-    streak and resets the allowance.
+    One missed day is allowed in any seven-day period, but doesn't add to the streak. A second
+    missed day ends the streak and resets the allowance.
     """
     solved = set(solved_days)
     current = 0

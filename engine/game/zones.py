@@ -1,4 +1,4 @@
-"""Finds the time zones in which the clock shows a given time."""
+"""Looks up time zones by their current UTC offset."""
 
 from collections import Counter
 from datetime import UTC, datetime, timedelta
@@ -11,7 +11,7 @@ from engine.game.days import load_zone
 
 _DAY_MINUTES: Final = 24 * 60
 _UNLISTED_PREFIXES: Final = ("Antarctica/", "Europe/Simferopol")
-"""Research stations, and a place whose flag is disputed. Their names can still be typed."""
+"""Zones hidden from the menu (research stations, disputed territory). Users can still type them."""
 _LARGEST_CITIES: Final = frozenset(
     {
         "America/Manaus",
@@ -23,13 +23,17 @@ _LARGEST_CITIES: Final = frozenset(
         "Europe/Samara",
     }
 )
-"""Each stands for its country's zones with the same offsets, though ``zone.tab`` lists it later."""
+"""The preferred zones when a country has several with the same offsets.
+
+These take precedence over the order in ``zone.tab``.
+"""
 
 
 class Zone(NamedTuple):
-    """A time zone that the settings menu offers.
+    """A time zone listed in the settings menu.
 
-    ``country`` is an ISO 3166 code. ``is_whole_country``: the country has no other zone.
+    ``country`` is an ISO 3166 code. ``is_whole_country`` is true if this is the only zone listed
+    for the country.
     """
 
     info: ZoneInfo
@@ -44,18 +48,18 @@ class _CountryOffsets(NamedTuple):
 
 
 def find_offset_minutes(info: ZoneInfo, time_ms: int) -> int:
-    """Return how far a clock is ahead of UTC, modulo a day: 0 to 1439."""
+    """Return the UTC offset of a time zone in minutes, normalized to the range 0 to 1439."""
     offset = datetime.fromtimestamp(time_ms / 1_000, info).utcoffset() or timedelta()
     return offset // timedelta(minutes=1) % _DAY_MINUTES
 
 
 def list_offsets(now_ms: int) -> set[int]:
-    """Return the offered zones' current offsets from UTC, in minutes from 0 to 1439."""
+    """Return the current UTC offsets of all listed zones, in minutes from 0 to 1439."""
     return {find_offset_minutes(zone.info, now_ms) for zone in list_zones(now_ms)}
 
 
 def list_zones(now_ms: int) -> tuple[Zone, ...]:
-    """List each country's zones. Of several with the same offsets all year, keep the first."""
+    """List the time zones for each country, keeping one per pair of winter and summer offsets."""
     return _list_zones_of_year(datetime.fromtimestamp(now_ms / 1_000, UTC).year)
 
 
@@ -78,7 +82,7 @@ def _list_zones_of_year(year: int) -> tuple[Zone, ...]:
 
 
 def _read_zone_table() -> list[tuple[str, str]]:
-    """Return pairs of country and zone name, ``_LARGEST_CITIES`` first.
+    """Return (country code, zone name) pairs, with ``_LARGEST_CITIES`` sorted first.
 
     https://data.iana.org/time-zones/tzdb/zone.tab
     """
