@@ -1,1 +1,1 @@
-"""Tables and queries. Each function runs in the transaction that it is given."""
+"""Database tables and queries. Query functions run in the caller's transaction."""

@@ -1,4 +1,4 @@
-"""The audit trail: a row for each action of an operator."""
+"""Queries for the audit trail of operator actions."""
 
 import json
 from typing import Any
@@ -14,9 +14,9 @@ from engine.store.tables import chats, history, rooms
 async def save_action(
     sql: Connection, action_id: ActionId, at_ms: int, operator: Operator, action: Action
 ) -> None:
-    """Add an operator's action to the history, unless ``action_id`` is stored already.
+    """Add an operator action to the audit trail, unless ``action_id`` already exists.
 
-    The action's ``before`` and ``after`` must be serializable as JSON.
+    ``action.before`` and ``action.after`` must be JSON-serializable.
     """
     row = {
         "id": action_id,
@@ -35,7 +35,7 @@ async def save_action(
 async def list_actions(
     sql: Connection, limit: int, target: str | None = None, older_than: str | None = None
 ) -> list[HistoryEntry]:
-    """List actions, newest first. ``older_than`` is the ID of an action."""
+    """List actions, newest first. Pass an action ID as ``older_than`` to paginate."""
     query = (
         sa.select(history, chats.c.title)
         .select_from(history)

@@ -1,4 +1,4 @@
-"""The identity of the installation that a database belongs to."""
+"""Stores which installation a database belongs to."""
 
 import secrets
 from dataclasses import dataclass
@@ -11,9 +11,9 @@ from engine.store.tables import installation
 
 @dataclass(frozen=True, slots=True)
 class Installation:
-    """The identity that ties a database and a Redis to one bot.
+    """Links a database and a Redis instance to one Telegram bot.
 
-    ``id`` is random. ``bot_ref`` is Telegram's ID of the bot, which a new token keeps.
+    ``id`` is randomly generated. ``tg_bot_id`` stays the same when the bot token is rotated.
     """
 
     id: str
@@ -21,7 +21,7 @@ class Installation:
 
 
 async def find(sql: Connection) -> Installation | None:
-    """Return the database's installation, or None if no bot has run on it yet."""
+    """Return the installation record, or None if no bot has used this database yet."""
     found = await sql.execute(sa.select(installation.c.id, installation.c.bot_ref))
     row = found.mappings().first()
     if row is None:
@@ -30,7 +30,7 @@ async def find(sql: Connection) -> Installation | None:
 
 
 async def create(sql: Connection, bot_ref: int) -> str:
-    """Create the installation unless the database has one. Return its ID."""
+    """Create the installation record if it doesn't exist, and return its ID."""
     row = {"singleton": True, "id": secrets.token_hex(16), "bot_ref": bot_ref}
     await insert_new(sql, installation, [row])
     found = await sql.execute(sa.select(installation.c.id))

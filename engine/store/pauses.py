@@ -1,8 +1,8 @@
-"""Pauses by chat admins. ``rooms`` and ``chats`` store them in columns of the same names.
+"""Queries for pauses set by chat admins. ``rooms`` and ``chats`` have the same pause columns.
 
-A pause ends in two steps. First it is lifted, which clears ``paused_by_chat``. Once its queue is
-resumed, ``forget_end`` clears ``pause_ends_ms``. In between the pause is still due, so a worker
-resumes the queue if this process dies.
+For crash safety, a pause ends in two steps. Lifting it clears ``paused_by_chat``, and after the
+queue has been resumed, ``forget_end`` clears ``pause_ends_ms``. If the process crashes in between,
+``find_due`` still returns the pause, so a worker resumes the queue.
 """
 
 from typing import Any, Final, NamedTuple
@@ -15,11 +15,11 @@ from engine.store.statements import Connection
 from engine.store.tables import chats, rooms
 
 _DUE_AT_ONCE: Final = 0
-"""The ``pause_ends_ms`` of a pause that was lifted early. It is always in the past."""
+"""The ``pause_ends_ms`` value for a pause that was ended early, so it is treated as expired."""
 
 
 class PauseScope(NamedTuple):
-    """What is paused: a room, or without a ``room`` all topics of the chat."""
+    """The target of a pause: a single room, or all topics in the chat if ``room_id`` is None."""
 
     chat: ChatId
     room: RoomId | None
@@ -30,7 +30,7 @@ class PauseScope(NamedTuple):
 
 
 async def _update(sql: Connection, scope: PauseScope, *conditions: Any, **values: Any) -> bool:
-    """Update a scope's row. Return False if it doesn't meet the conditions."""
+    """Update the room or chat row. Return False if it doesn't match the conditions."""
     table = scope.table
     row_id = scope.room or scope.chat
     change = sa.update(table).where(table.c.id == row_id, *conditions).values(values)
@@ -39,20 +39,20 @@ async def _update(sql: Connection, scope: PauseScope, *conditions: Any, **values
 
 
 async def save(sql: Connection, scope: PauseScope, pause: Pause) -> None:
-    """Start a pause, or replace the admin and the end of the scope's current one."""
+    """Start a pause, or overwrite the admin and end time of an existing one."""
     await _update(
         sql, scope, paused_by_chat=True, paused_by=pause.admin, pause_ends_ms=pause.ends_ms
     )
 
 
 async def has_paused_room(sql: Connection, chat: ChatId) -> bool:
-    """Whether any room of a chat has a pause of its own."""
+    """Return whether an admin has paused any individual room in a chat."""
     query = sa.select(rooms.c.id).where(rooms.c.chat == chat, rooms.c.paused_by_chat).limit(1)
     return (await sql.execute(query)).first() is not None
 
 
 async def lift_early(sql: Connection, scope: PauseScope) -> None:
-    """Lift a pause before its end, and make it due."""
+    """End a pause early, and mark it as expired so that the queue gets resumed."""
     is_paused = scope.table.c.paused_by_chat
     await _update(
         sql, scope, is_paused, paused_by_chat=False, paused_by=None, pause_ends_ms=_DUE_AT_ONCE
@@ -67,18 +67,18 @@ _SELECT_DUE: Final = sa.union_all(
 
 
 async def find_due(sql: Connection, now_ms: int, limit: int) -> list[PauseScope]:
-    """Find pauses that are over. A lifted pause stays due until ``pauses.forget_end``."""
+    """Find expired pauses, including lifted ones not yet cleared by ``pauses.forget_end``."""
     found = await sql.execute(_SELECT_DUE, {"now_ms": now_ms, "limit": limit})
     return [PauseScope._make(row) for row in found]
 
 
 async def lift_due(sql: Connection, scope: PauseScope, now_ms: int) -> bool:
-    """Lift a pause whose time is up. Return False if it was lifted or extended meanwhile."""
+    """Lift an expired pause. Return False if it was already lifted or has been extended."""
     columns = scope.table.c
     is_due = columns.paused_by_chat & (columns.pause_ends_ms <= now_ms)
     return await _update(sql, scope, is_due, paused_by_chat=False, paused_by=None)
 
 
 async def forget_end(sql: Connection, scope: PauseScope) -> None:
-    """Stop a lifted pause from being due. Do nothing if the scope was paused again meanwhile."""
+    """Clear the end time of a lifted pause, unless a new pause has started since."""
     await _update(sql, scope, ~scope.table.c.paused_by_chat, pause_ends_ms=None)

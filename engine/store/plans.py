@@ -1,4 +1,4 @@
-"""Plans, and the pause of all rooms."""
+"""Queries for plans (named sets of room limits) and the global pause."""
 
 from dataclasses import asdict
 
@@ -11,18 +11,18 @@ from engine.store.tables import global_pause, plans, rooms
 
 
 async def get_all(sql: Connection) -> dict[str, Limits]:
-    """Return each plan's limits by its name, sorted by name."""
+    """Return a mapping of plan names to limits, sorted by name."""
     found = await sql.execute(sa.select(plans).order_by(plans.c.name))
     return {row.name: Limits(row.weight, row.ceiling, row.cap, row.player_cap) for row in found}
 
 
 async def save(sql: Connection, name: str, limits: Limits) -> None:
-    """Create a plan, or replace all its limits. The caller must copy them to the queues."""
+    """Create or overwrite a plan. The caller must sync the new limits to the queues."""
     await insert_rows(sql, plans, [{"name": name, **asdict(limits)}], replace_conflicts)
 
 
 async def find_room_ids_on_plan(sql: Connection, name: str) -> list[RoomId]:
-    """List a plan's rooms in no fixed order, including rooms that override its limits."""
+    """Return the IDs of all rooms on a plan, including those that override its limits."""
     return list((await sql.execute(sa.select(rooms.c.id).where(rooms.c.plan == name))).scalars())
 
 
@@ -35,5 +35,5 @@ async def save_global_pause(sql: Connection, since_ms: int | None) -> None:
 
 
 async def is_globally_paused(sql: Connection) -> bool:
-    """Whether an operator's pause of all rooms is recorded. The queues are not consulted."""
+    """Return whether a global pause is set in the database. This doesn't check the queues."""
     return (await sql.execute(sa.select(global_pause))).first() is not None
