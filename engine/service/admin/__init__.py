@@ -1,1 +1,1 @@
-"""What chat admins control."""
+"""Chat administration: access control, bans, pauses and settings."""

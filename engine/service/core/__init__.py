@@ -1,1 +1,1 @@
-"""What all services share: the context, requests and the transactional outbox."""
+"""Shared service infrastructure: process resources, requests and the transactional outbox."""

@@ -1,7 +1,7 @@
-"""Remembers each group's card, and which cards are stale.
+"""Tracks the daily results card in each group, and which cards need updating.
 
-A card is a group's newest digest or answer to /today. It is edited as members solve the daily of
-its date. Only Redis knows it, so scoring needs no statement and no lock for it.
+The card is the most recent digest or /today reply in a group. The bot edits it as members solve
+that day's puzzle. Cards are tracked only in Redis, so they add no SQL queries or locks to scoring.
 """
 
 import json
@@ -17,7 +17,7 @@ _CARD_TTL_MS: Final = 2 * DAY_MS
 
 
 class Card(NamedTuple):
-    """A card's location. A group loses its card when it becomes a supergroup."""
+    """Identifies a daily results message. Becomes invalid if the group becomes a supergroup."""
 
     chat_ref: int
     message_id: int
@@ -25,9 +25,10 @@ class Card(NamedTuple):
 
 
 class StaleCard(NamedTuple):
-    """A group whose standings of a day have changed. It may have no card for that day.
+    """A pending update to the daily results card for a group and day. The card may not exist.
 
-    With ``is_zone_change``, the card is edited even if ``day`` is no longer the group's date.
+    If ``is_zone_change`` is set, the card is edited even if ``day`` is no longer the current date
+    in the group's time zone.
     """
 
     chat: ChatId
@@ -37,12 +38,12 @@ class StaleCard(NamedTuple):
 
 
 async def save_card(services: Services, chat: ChatId, day: int, card: Card) -> None:
-    """Make a message the group's card for a day, in place of any earlier one."""
+    """Save a message as the results card for a group and day, replacing any previous card."""
     await services.redis.set(redis_keys.card(chat, day), json.dumps(card), px=_CARD_TTL_MS)
 
 
 async def find_card(services: Services, chat: ChatId, day: int) -> Card | None:
-    """Return a group's card for a day, or None if it has none."""
+    """Return the results card for a group and day, or None if there isn't one."""
     saved = await services.redis.get(redis_keys.card(chat, day))
     if not saved:
         return None
@@ -51,20 +52,20 @@ async def find_card(services: Services, chat: ChatId, day: int) -> Card | None:
 
 
 async def forget_card(services: Services, chat: ChatId, day: int, card: Card) -> None:
-    """Stop editing a card. If a newer card has replaced it, that one stays."""
+    """Stop tracking a results card. Does nothing if a newer card has replaced it."""
     if await find_card(services, chat, day) == card:
         await services.redis.delete(redis_keys.card(chat, day))
 
 
 async def mark_stale(services: Services, cards: Collection[StaleCard], delay_ms: int = 0) -> None:
-    """Schedule edits with one command. An edit that is already scheduled keeps its time."""
+    """Schedule card edits in one Redis command. Already scheduled edits keep their due time."""
     due_ms = services.clock.now_ms() + delay_ms
     times = {json.dumps(card): due_ms for card in cards}
     await services.redis.zadd(redis_keys.STALE_CARDS, times, nx=True)
 
 
 async def take_stale(services: Services) -> StaleCard | None:
-    """Remove and return the most overdue stale card, or None if no edit is due."""
+    """Pop the card edit with the earliest due time, or return None if none is due."""
     key = redis_keys.STALE_CARDS
     while True:
         due: Any = await services.redis.zrangebyscore(key, 0, services.clock.now_ms(), 0, 1)

@@ -13,9 +13,9 @@ from weakref import WeakValueDictionary
 
 _SLOT_COUNT: Final = 4
 _MAX_HOLD_S: Final = 0.5
-"""A command that takes longer gives up its slot and keeps running.
+"""Time after which a slow command releases its slot and continues without one.
 
-It is probably waiting for a locked row or the Bot API, which must not block other chats.
+Such a command is probably waiting for a row lock or the Bot API, and must not block other chats.
 """
 
 

@@ -1,7 +1,7 @@
-"""Each process writes one record to Redis every few seconds.
+"""Process heartbeats: each process writes a status record to Redis every few seconds.
 
-The record leases the process's node number, and reports its roles, events and recent counts. The
-alerts, the metrics, the console and the operator's commands read the sum of all records.
+The record acts as a lease on the node number used for ID generation, and reports the process roles,
+recent events and counters. Alerts, metrics, the console and the CLI aggregate these records.
 """
 
 import json
@@ -21,51 +21,51 @@ _BEATS_PER_MINUTE: Final = 12
 _REJECTION_MINUTES: Final = 10
 
 _ReportedTimes = dict[str, list[tuple[int, int]]]
-"""For each ``RoomLoad``, pairs of a time in milliseconds and how many guesses took that long."""
+"""Maps each ``RoomLoad`` to a list of (latency in milliseconds, guess count) pairs."""
 
 
 class ProcessEvent(StrEnum):
-    """Something that a process has done recently. Processes of other versions read the values."""
+    """Recent activity reported in a heartbeat. The values must stay stable across versions."""
 
     START = auto()
     POLLING = auto()
-    """It has polled Telegram."""
+    """The process polled Telegram for updates."""
     WEBHOOK = auto()
-    """It serves the webhook."""
+    """The process is serving the webhook."""
     UNDELIVERED = auto()
-    """Telegram can't deliver updates to its webhook."""
+    """Telegram can't deliver updates to the webhook."""
     UPDATES = auto()
-    """It has asked the queue for updates."""
+    """The process polled the update queue."""
     SCORING = auto()
-    """It has asked the queue for guesses."""
+    """The process polled the scoring queue."""
     DELIVERY = auto()
-    """It has asked the queue for messages."""
+    """The process polled the delivery queue."""
     POSTPONED = auto()
-    """It has left updates at Telegram."""
+    """The process couldn't store some updates and left them for Telegram to redeliver."""
     FAILED = auto()
-    """It has skipped an update because of a bug."""
+    """The process skipped an update because of a bug."""
 
 
 _EVENT_MINUTES: Final = {ProcessEvent.POSTPONED: 2, ProcessEvent.FAILED: 60}
-"""How long these events stay recent; the others stay recent for a minute.
+"""How many minutes these events are reported for. All other events expire after one minute.
 
-Their values are also the labels by which the metrics count the outcomes of updates.
+The keys are also ``outcome`` labels of the ``codemojex_updates_total`` metric.
 """
 
 
 @dataclass(slots=True)
 class HeartbeatRecord:
-    """What a process reports. Times are by the queue's clock.
+    """The status reported by one process. Timestamps use ``QueueClock.now_ms``.
 
     Attributes:
-        roles: ``bot``, ``worker`` or both. Empty for a command, and once the process has stopped.
-        events: when each event stops being recent.
-        scored: the guesses of the last minute, by room.
-        guess_times: how long those guesses took until their score was saved.
-        answer_times: how long the typed guesses of the last minute took until they were answered.
-        rejections: counts by minute since 1970, and then by the label of a ``Rejection``.
-        pending_at_telegram: updates that Telegram has not posted yet. None without a webhook.
-        webhook_refusal: Telegram's reason for refusing the webhook.
+        roles: ``bot``, ``worker`` or both. Empty for CLI commands and stopped processes.
+        events: The expiry time of each recent event.
+        scored: The number of guesses scored in the last minute, by room ID.
+        guess_times: Scoring latencies from the last minute.
+        answer_times: Reply latencies of typed guesses from the last minute.
+        rejections: Counts keyed by minutes since the Unix epoch, then by ``Rejection`` label.
+        pending_at_telegram: The pending update count from Telegram. None without a webhook.
+        webhook_refusal: The error message if Telegram rejected the webhook.
     """
 
     roles: list[str]
@@ -80,14 +80,14 @@ class HeartbeatRecord:
 
 
 class TimeWindow:
-    """The times that a histogram has recorded in the last minute."""
+    """A one-minute sliding window over a latency histogram."""
 
     def __init__(self, histogram: TimeHistogram) -> None:
         self._histogram = histogram
         self._beats = {load: deque[Counter[int]](maxlen=_BEATS_PER_MINUTE) for load in RoomLoad}
 
     def advance(self) -> _ReportedTimes:
-        """Move the histogram's new times into the window, and return the whole window."""
+        """Move new samples from the histogram into the window, and return the window totals."""
         reported: _ReportedTimes = {}
         for load, new_times in self._histogram.new_times.items():
             beats = self._beats[load]
@@ -99,7 +99,7 @@ class TimeWindow:
 
 
 class Heartbeat:
-    """Writes the record of this process. ``list_events`` returns the events that happen now."""
+    """Writes the heartbeat for this process. Set ``list_events`` to report current activity."""
 
     def __init__(self, redis: RedisClient, metrics: Metrics, roles: str) -> None:
         self.record = HeartbeatRecord(roles.split())
@@ -117,7 +117,7 @@ class Heartbeat:
         Numbers are assigned round-robin, so a stalled process's number is not reused soon.
 
         Raises:
-            RuntimeError: all node numbers are leased.
+            RuntimeError: If all node numbers are leased.
         """
         if self.record.roles:
             self.record.events[ProcessEvent.START] = now_ms + _MINUTE_MS
@@ -131,9 +131,10 @@ class Heartbeat:
         )
 
     async def write(self, node: int, now_ms: int, *options: str) -> bool:
-        """Update the record, and store it with these options of SET. Return whether it is stored.
+        """Refresh the record and write it to Redis. Return whether the write took effect.
 
-        A record outlives its process for as long as its events and rejections are recent.
+        ``options`` are passed to the SET command. The TTL is long enough for recent events and
+        rejections to remain visible after the process exits.
         """
         record = self.record
         record.written_ms = now_ms
@@ -179,11 +180,11 @@ class Heartbeat:
 
 
 class TimeCounts(Counter[int]):
-    """Counts guesses by the milliseconds that they waited."""
+    """A latency distribution that maps milliseconds to guess counts."""
 
     @property
     def p95_ms(self) -> int:
-        """The nearest-rank 95th percentile, or 0 without guesses."""
+        """The nearest-rank 95th percentile, or 0 if there are no samples."""
         remaining = self.total() * 95 / 100
         for time_ms, count in sorted(self.items()):
             remaining -= count
@@ -193,20 +194,20 @@ class TimeCounts(Counter[int]):
 
 
 class TimesByLoad(dict[str, TimeCounts]):
-    """The sum of the times that processes report, for each ``RoomLoad``."""
+    """Latency distributions aggregated across processes, keyed by ``RoomLoad``."""
 
     def __init__(self) -> None:
         super().__init__({load: TimeCounts() for load in RoomLoad})
 
     def add(self, reported: _ReportedTimes) -> None:
-        """Add the times of one process's record."""
+        """Merge in the latencies from one heartbeat record."""
         for load, times in self.items():
             times.update(dict(reported.get(load, [])))
 
 
 @dataclass(slots=True)
 class Processes:
-    """The sum of all records: running processes, also by role, and recent events and counts."""
+    """Aggregated heartbeats: process counts by role, recent events, counters and latencies."""
 
     count: int = 0
     roles: Counter[str] = field(default_factory=Counter)
@@ -219,7 +220,7 @@ class Processes:
     webhook_refusal: str | None = None
 
     def add(self, record: HeartbeatRecord, now_ms: int) -> None:
-        """Add a process's record. If it is over a minute old, only events and rejections count."""
+        """Merge in a heartbeat. If it is over a minute old, use only events and rejections."""
         self.events |= {event for event, until_ms in record.events.items() if until_ms > now_ms}
         for counts in _keep_recent(record.rejections, now_ms).values():
             self.rejections.update(counts)
@@ -242,20 +243,20 @@ def _keep_recent(by_minute: dict[str, dict[str, int]], now_ms: int) -> dict[str,
 
 
 async def read_records(redis: RedisClient) -> list[HeartbeatRecord]:
-    """Read the records of all processes, including recently stopped ones."""
+    """Read the heartbeat records of all processes, including recently stopped ones."""
     texts: Any = await redis.mget([redis_keys.heartbeat(node) for node in range(ids.NODES)])
     return [_parse_record(text) for text in texts if text is not None]
 
 
 def _parse_record(text: bytes) -> HeartbeatRecord:
-    """Parse a record's JSON, and ignore the fields that a newer version has added."""
+    """Parse a heartbeat from JSON, ignoring unknown fields added by newer versions."""
     fields = json.loads(text)
     known = {name: fields[name] for name in HeartbeatRecord.__slots__ if name in fields}
     return HeartbeatRecord(**known)
 
 
 async def read_processes(redis: RedisClient, now_ms: int | None = None) -> Processes:
-    """Sum the records of all processes. ``now_ms`` defaults to the time of the server."""
+    """Aggregate all heartbeat records. ``now_ms`` defaults to the Redis server time."""
     if now_ms is None:
         now_s, _ = await redis.time()
         now_ms = now_s * 1_000

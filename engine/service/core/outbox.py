@@ -9,7 +9,8 @@ from engine.store import outbox, rounds
 async def renew_boards(services: Services) -> int:
     """Replace all unsent messages with a new board for each running round.
 
-    A restored backup contains messages that were already delivered. Return the number of boards.
+    Used after a restore, because a backup may contain messages that have since been delivered.
+    Return the number of boards.
     """
     async with unit_of_work(services) as work:
         await outbox.delete_all_messages(work.sql)

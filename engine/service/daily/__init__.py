@@ -1,1 +1,1 @@
-"""The daily code and its digests."""
+"""The daily puzzle and the result digests sent to groups."""

@@ -1,1 +1,1 @@
-"""What operators see and change, in the CLI and the console."""
+"""Status queries and actions for operators, shared by the CLI and the web console."""

@@ -1,1 +1,1 @@
-"""Rounds and guesses, and how players see them."""
+"""Gameplay services: round lifecycle, guess submission and read-only views."""

@@ -1,1 +1,1 @@
-"""What a worker process runs: scoring, delivery and maintenance."""
+"""Background workers for scoring, message delivery and maintenance."""
