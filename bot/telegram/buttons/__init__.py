@@ -1,1 +1,1 @@
-"""Builds inline keyboards, and encodes what their buttons do."""
+"""Inline keyboards, callback data and deep links."""

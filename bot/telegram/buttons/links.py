@@ -6,16 +6,16 @@ from bot.signing import sign
 from engine.ids import RoomId
 
 TODAY: Final = "today"
-"""Opens the daily, as a command and as the parameter of /start."""
+"""The command name and /start parameter that open the daily puzzle."""
 
 
 def link_daily(bot_link: str) -> str:
-    """Return a link that opens the daily in the private chat with the bot."""
+    """Return a link that opens the daily puzzle in a private chat with the bot."""
     return f"{bot_link}?start={TODAY}"
 
 
 def link_add_to_group(bot_link: str) -> str:
-    """Return a link that lets a player pick a group, and adds the bot to it."""
+    """Return a link that prompts the user to add the bot to a group."""
     return f"{bot_link}?startgroup=play"
 
 

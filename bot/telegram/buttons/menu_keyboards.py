@@ -17,7 +17,7 @@ from engine.game.settings import HOUR, MORNING, MORNING_HOUR, OFF, ON, Choice, M
 from engine.service.admin.settings import SettingsView
 
 _PAGE_SIZE: Final = 16
-"""Eight rows of two fit on a small phone."""
+"""Buttons per page. Eight rows of two buttons fit on a small phone."""
 _MAX_NAME_LENGTH: Final = 12
 
 Buttons = Sequence[InlineKeyboardButton]
@@ -118,7 +118,7 @@ def _label_players(setting: Setting, view: SettingsView) -> dict[str, str]:
 def _build_choices(
     setting: Setting, labels: dict[str, str], current: str | None = None
 ) -> list[InlineKeyboardButton]:
-    """Build a button for each value. The current one has a tick, since old apps show no colours."""
+    """Build a button per value. The current one gets a check mark, as old clients lack colours."""
     buttons = []
     for value, label in labels.items():
         choice = Choice(setting, value)
@@ -130,7 +130,7 @@ def _build_choices(
 
 
 def _build_time_buttons(now_ms: int) -> list[InlineKeyboardButton]:
-    """Build a button for each current local time. Half-hour and 45-minute offsets come last."""
+    """Build a button per UTC offset, labelled with its local time. Whole hours come first."""
     buttons = {}
     for offset in zones.list_offsets(now_ms):
         clock = days.render_clock_at_offset(now_ms, offset)
@@ -141,7 +141,10 @@ def _build_time_buttons(now_ms: int) -> list[InlineKeyboardButton]:
 
 
 def _paginate(buttons: Buttons, page: MenuPage, label_tab: Callable[[Buttons, int], str]) -> Rows:
-    """Show one part of a list, and a tab for each. ``label_tab`` gets a part and its start."""
+    """Return one page of buttons, followed by tabs for switching pages.
+
+    ``label_tab`` builds a tab label from the buttons on that page and their start index.
+    """
     starts = range(0, len(buttons), _PAGE_SIZE)
     shown = page.start if page.start in starts else 0  # the list may have shrunk
     rows = arrange(buttons[shown : shown + _PAGE_SIZE], 2)

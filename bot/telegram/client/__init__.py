@@ -1,1 +1,1 @@
-"""Calls the Bot API, and remembers what it has answered."""
+"""The Bot API client, with rate limiting, retries and response caching."""

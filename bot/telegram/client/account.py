@@ -20,10 +20,10 @@ _log = structlog.get_logger(__name__)
 
 
 async def initialize_bot(bot: Bot, stop: asyncio.Event) -> bool:
-    """Call ``getMe`` until Telegram answers. Return False if ``stop`` is set first.
+    """Retry ``getMe`` until it succeeds. Return False if ``stop`` is set first.
 
     Raises:
-        UnknownTokenError: Telegram rejects the token.
+        UnknownTokenError: If Telegram rejects the token.
     """
     todo = "the bot keeps trying; check the network, any proxy and CODEMOJEX_TELEGRAM_API"
     retry = retry_telegram("telegram_unavailable", stop, todo=todo)
@@ -41,15 +41,15 @@ async def configure_account(bot: Bot, settings: Settings, stop: asyncio.Event) -
         is_applied = bool(bot.can_read_all_group_messages) == settings.read_groups
         if is_applied or stop.is_set():
             return
-        await bot.do_api_request("setMySettings", switches)  # newer than the library
-        await bot.get_me()  # the bot's properties come from its newest answer
+        await bot.do_api_request("setMySettings", switches)  # not yet in python-telegram-bot
+        await bot.get_me()  # refresh the cached bot properties
 
     retry = retry_telegram("telegram_unavailable", stop).copy(
         retry=retry_if_exception(_is_temporary), stop=stop_before_delay(_MAX_SETUP_S), reraise=True
     )
     try:
         await retry(configure)
-    except TelegramError as error:  # Bot API 10.4 and older don't know the method
+    except TelegramError as error:  # the method is unsupported in Bot API 10.4 and older
         todo = READ_GROUPS if settings.read_groups else STOP_READING_GROUPS
         _log.warning("bot_settings_unchanged", error=error.message, todo=todo)
     if bot.can_read_all_group_messages:
@@ -58,5 +58,5 @@ async def configure_account(bot: Bot, settings: Settings, stop: asyncio.Event) -
 
 
 def _is_temporary(error: BaseException) -> bool:
-    """Whether Telegram may accept the same call later."""
+    """Return whether the error is a rate limit or network failure, and so worth retrying."""
     return isinstance(error, RetryAfter) or is_network_failure(error)

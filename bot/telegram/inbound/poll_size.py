@@ -1,4 +1,4 @@
-"""Adapts the size of polls to the connection. A full poll can have 4 MiB."""
+"""Adapts the getUpdates batch size to the connection speed. A full batch can reach 4 MiB."""
 
 from typing import Final
 
@@ -7,38 +7,39 @@ from bot.telegram.client.reachability import is_network_failure
 from bot.telegram.inbound.shedding import FULL_POLL
 
 _SLOW_S: Final = 3
-"""A poll that fails later than this may have been too large to arrive in time."""
+"""If a poll fails after this many seconds, the response may have been too large to download."""
 _MAX_FAILURES: Final = 4
 _TARGET_S: Final = 6
-"""How long a poll should take at most. That leaves a margin before its timeout."""
+"""Target maximum duration of a poll, which leaves a margin before the timeout."""
 _MAX_GROWTH: Final = 2
-"""The next updates may be much longer than the last ones."""
+"""Maximum growth factor per poll, since the next updates may be much larger than the last."""
 
 
 class PollSize:
-    """How many updates a poll asks for.
+    """Adaptive value for the ``limit`` parameter of getUpdates.
 
-    Polls shrink only if their size may be the cause of a failure. Otherwise a flaky connection
-    would make them ever smaller, and the bot would fall behind.
+    The limit is reduced only for failures that the response size could have caused. Otherwise a
+    flaky connection would keep shrinking it until the bot fell behind.
     """
 
     def __init__(self) -> None:
         self.limit = FULL_POLL
         self._failures = 0
-        """The failures since the last success or change of size. Some count more than once."""
+        """Weighted count of failures since the last success or size change."""
 
     def record_success(self, poll_s: float) -> None:
-        """Grow by as much as the poll's duration allows, and at least by one."""
+        """Raise the limit based on how fast the poll was, by at least one, up to the maximum."""
         growth = _TARGET_S / max(poll_s, _TARGET_S / _MAX_GROWTH)
         grown = max(int(self.limit * growth), self.limit + 1)
         self.limit = min(grown, FULL_POLL)
         self._failures = 0
 
     def record_failure(self, error: Exception, poll_s: float) -> None:
-        """Shrink to a tenth after four failures in a row.
+        """Record a failed poll, and divide the limit by ten after four consecutive failures.
 
-        A slow failure counts twice, and so does a response that broke off. So polls shrink after
-        one response that arrives too slowly, or after two timeouts behind a proxy that buffers.
+        A failure counts double if it was slow, and double again if the response was truncated. The
+        limit therefore drops after one slow, truncated response, or after two timeouts behind a
+        buffering proxy.
         """
         if not is_network_failure(error) or isinstance(error, NotSentError):
             return

@@ -1,7 +1,7 @@
-"""Reduces an update to the fields that the game needs, before it is stored or handled.
+"""Strips updates down to an allowlist of fields before they are stored or handled.
 
-A handler sees only what is listed here. If you add personal data, update ``/privacy`` too.
-The fields are described at https://core.telegram.org/bots/api#update.
+Handlers only see the fields listed here. If you add personal data, update ``/privacy`` too. The
+fields are described at https://core.telegram.org/bots/api#update.
 """
 
 from collections.abc import Iterable
@@ -32,7 +32,7 @@ _log = structlog.get_logger(__name__)
 
 
 def reduce_update(update: Json, bot_username: str) -> Json:
-    """Return a copy with only the allowed fields. An unknown or malformed update keeps its ID."""
+    """Return a copy with only the allowed fields, or just the ID if unknown or malformed."""
     reduced = _pick_numbers(update, ["update_id"])
     try:
         match update:
@@ -70,10 +70,10 @@ def _reduce_message(message: Json, bot_username: str) -> Json:
 
 
 def _reduce_replied(replied: Json, text: str) -> Json:
-    """Reduce a replied-to message. Keep its author only for a command that needs it."""
+    """Sanitize a replied-to message, keeping its author only if the command needs it."""
     command = find_command(text)
     reduced = _keep_location(replied)
-    is_real_reply = "forum_topic_created" not in replied  # a topic's messages reply to its creation
+    is_real_reply = "forum_topic_created" not in replied  # topic messages are implicit replies
     if command and command.reads_reply and is_real_reply and "from" in replied:
         author = replied["from"]
         reduced["from"] = _keep_account(author) | _pick(author, "first_name", "last_name")
@@ -81,11 +81,11 @@ def _reduce_replied(replied: Json, text: str) -> Json:
 
 
 def _reduce_text(message: Json, bot_username: str) -> str | None:
-    """Return the message's reduced text, or None if the message is not meant for the game."""
+    """Return the sanitized message text, or None if the message is unrelated to the game."""
     is_private = message["chat"]["type"] == ChatType.PRIVATE
     if "text" in message:
         return reduce_input(message["text"], bot_username, is_private=is_private)
-    if is_private and not _ATTACHMENTS.isdisjoint(message):  # a photo gets an answer, too
+    if is_private and not _ATTACHMENTS.isdisjoint(message):  # attachments also get a reply
         return OMITTED
     return None
 
@@ -97,7 +97,8 @@ def _reduce_press(query: Json) -> Json:
     if "message" in query:
         reduced["message"] = _keep_location(query["message"])
         reduced["message"]["chat"] |= _pick(query["message"]["chat"], "title")
-        # A tap can be forged on any message with buttons, so check the message before deleting it.
+        # Callback data can be forged for any message with buttons. Handlers delete outdated boards,
+        # so verify that this message really is a board.
         if _is_on_board(query):
             reduced[IS_ON_BOARD] = True
         elif replied := query["message"].get("reply_to_message"):  # it may be a channel post
@@ -106,17 +107,18 @@ def _reduce_press(query: Json) -> Json:
 
 
 def _may_be_genuine(query: Json) -> bool:
-    # Inline messages name no chat, and ours have only links. Forged data could name any room.
+    # Inline messages have no chat, and ours only have URL buttons. Any callback data from them is
+    # forged and could target any room.
     if "inline_message_id" in query:
         return False
     action = callback_data.decode(query.get("data", ""))
-    if isinstance(action, callback_data.MenuAction):  # a forged one could edit any message
+    if isinstance(action, callback_data.MenuAction):  # forged menu data could edit any message
         return _is_menu(query.get("message", {}))
     return action is not None
 
 
 def _is_on_board(query: Json) -> bool:
-    """Whether the pressed message is a board that has the pressed button."""
+    """Return whether the message is a board and actually contains the pressed button."""
     rows = query["message"].get("reply_markup", {}).get("inline_keyboard", [])
     buttons = [button.get("callback_data", "") for button in chain.from_iterable(rows)]
     if query.get("data") not in buttons:
@@ -158,7 +160,7 @@ def _keep_chat(chat: Json) -> Json:
 
 
 def _keep_sender(message: Json) -> Json:
-    """Keep the sender's ID and language, but no name."""
+    """Keep the sender's ID and language, and drop their name."""
     sender = {}
     if "from" in message:
         sender["from"] = _keep_account(message["from"]) | _pick(message["from"], "language_code")
@@ -172,7 +174,7 @@ def _keep_player(user: Json) -> Json:
 
 
 def _keep_account(user: Json) -> Json:
-    """Keep only the ID. python-telegram-bot requires a first name."""
+    """Keep only ``id`` and ``is_bot``. python-telegram-bot requires a ``first_name`` key."""
     return _pick_numbers(user, ["id", "is_bot"]) | {"first_name": ""}
 
 

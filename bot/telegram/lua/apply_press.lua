@@ -1,4 +1,4 @@
--- Edits a draft, at most once per press. Returns the fields of PressState.
+-- Applies a button press to a draft guess, ignoring duplicates. Returns the fields of PressState.
 local draft_key = KEYS[1] -- JSON: [IDs of the latest presses, is_sent, emoji IDs]
 local missed_score_key = KEYS[2]
 local newest_board_key = KEYS[3]
@@ -7,7 +7,7 @@ local press = ARGV[1]
 local edit = ARGV[2]
 local emoji_id = ARGV[3]
 local places = tonumber(ARGV[4])
-local MAX_PRESSES = 100 -- Telegram redelivers up to one poll, which has 100 updates
+local MAX_PRESSES = 100 -- Telegram redelivers at most one batch of 100 updates
 local MAX_INDEXED_DRAFTS = 100
 local TTL_S = 3600
 
@@ -34,8 +34,9 @@ local function apply_edit()
   end
 end
 
--- A full server refuses only a new draft: it checks the first write of a script, and EXPIRE needs
--- no memory. So a guess that was accepted is always marked as sent.
+-- At maxmemory, Redis only rejects a script at its first write. For an existing draft that write is
+-- EXPIRE, which is always allowed, so an accepted guess can always be marked as sent. Only new
+-- drafts are rejected.
 local function save_with_press()
   if #presses == 0 then
     redis.call('LPUSH', index_key, draft_key)

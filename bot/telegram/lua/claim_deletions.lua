@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- Returns the deletions that are due, and postpones them in case the caller fails.
+-- Returns the message deletions that are due, and reschedules them in case the caller fails.
 local deletions_key = KEYS[1]
 local now_ms = ARGV[1]
 local retry_at_ms = ARGV[2]

@@ -1,9 +1,10 @@
 #!lua flags=allow-oom
--- Records the end of a reserved call. It counts from now, because Telegram may have received it as
--- late as that. A 429 pauses its chat, and too many of them slow down all chats.
+-- Records that a reserved API call has finished. Its timestamp is updated to now, the latest time
+-- at which Telegram could have received it. An HTTP 429 pauses the chat, and too many 429s trigger
+-- a temporary global rate limit.
 --
--- A 429 doesn't say which limit was reached. A group in slow mode causes at most one for each
--- message that it accepts, so only a global limit lets 429s outnumber the other responses for long.
+-- A 429 doesn't say which limit was hit. A group in slow mode causes at most one 429 per accepted
+-- message, so if 429s keep outnumbering other responses, the cause must be a global limit.
 --
 -- Reply: { is_outage (0 or 1), the lowered rate (0 if unchanged) }
 local log = KEYS[1]
@@ -17,17 +18,17 @@ local windows = { unpack(KEYS, 7) }
 local chat = ARGV[1]
 local window_ms = ARGV[2]
 local retry_after_ms = tonumber(ARGV[3]) -- 0 unless the response is a 429
-local max_rate = tonumber(ARGV[4]) or math.huge -- the operator's bound
-local OUTAGE_EXCESS = 20 -- a few groups in slow mode can be most of a small bot's calls
+local max_rate = tonumber(ARGV[4]) or math.huge -- the configured global limit
+local OUTAGE_EXCESS = 20 -- high enough that a few slow-mode groups don't look like an outage
 local MAX_EXCESS = 200
 local MIN_RATE = 28
 local SAFE_SHARE = 0.9
-local FIRST_SLOWDOWN_MS = 5000 -- it may be a hiccup
+local FIRST_SLOWDOWN_MS = 5000 -- short, in case the 429s were a brief spike
 local SLOWDOWN_MS = 60000
 local counts_until = now + COUNTS_AFTER_RESPONSE_MS
 
 local function add_to_window(window)
-  -- Add the microseconds to the name, so that the chat's next call doesn't overwrite this entry.
+  -- Include the time in the member name, so the next call to this chat doesn't overwrite it.
   call('ZADD', window, counts_until, chat .. ' ' .. time[1] .. '.' .. time[2])
   call('PEXPIRE', window, COUNTS_IN_FLIGHT_MS)
 end
@@ -38,7 +39,8 @@ local function count_accepted_calls()
   return call('ZCOUNT', all_calls, now + 1, counts_until) - call('ZCARD', refused_calls)
 end
 
--- Returns the new rate, or 0 if the operator's bound is as low.
+-- Sets a temporary global rate limit and returns it. Returns 0 if the configured limit is already
+-- at least as strict.
 local function slow_down(accepted_count)
   local rate = math.max(math.floor(accepted_count * SAFE_SHARE), MIN_RATE)
   if rate >= max_rate then return 0 end

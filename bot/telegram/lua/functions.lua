@@ -1,24 +1,24 @@
--- Functions shared by the rate limiter's scripts. This file is prepended to each of them.
--- engine/redis_keys.py describes the keys. All times are in milliseconds, by the server's clock.
+-- Functions shared by the rate limiter scripts. This file is prepended to each of them. The keys
+-- are documented in engine/redis_keys.py. Times are in milliseconds on the Redis server clock.
 local call = redis.call
 local time = call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 
--- A global window is a sorted set of calls, scored by when they stop counting. A call may reach
--- Telegram at any time before its response, so it counts until a second after the response.
+-- Each global rate limit window is a sorted set of calls, scored by expiry time. Telegram may
+-- receive a call at any point before it responds, so entries expire one second after the response.
 local COUNTS_AFTER_RESPONSE_MS = 1001 -- `now` is rounded down
-local COUNTS_IN_FLIGHT_MS = 2000 -- at most, so that a call that hangs doesn't delay other chats
+local COUNTS_IN_FLIGHT_MS = 2000 -- capped, so that a hung call doesn't delay other chats
 
 local function read_ms_left(key) return math.max(call('PTTL', key), 0) end
 
--- A shorter pause never replaces a longer one.
+-- Blocks calls to a chat for `retry_after_ms`, unless it is already blocked for longer.
 local function pause_chat(pause, retry_after_ms)
   call('SET', pause, '', 'PX', math.max(retry_after_ms, read_ms_left(pause)))
 end
 
--- Returns how long a chat must wait for its next call, if it may get `size` calls in `window_ms`.
--- `log` lists the times of its calls, and `pause` exists after a 429. A burst is cut short, so that
--- the chat can still make a call every `gap_ms` until older calls leave the window.
+-- Returns the delay until a chat can make its next call, given a limit of `size` calls per
+-- `window_ms`. `log` is the list of call timestamps, and the `pause` key exists after a 429. Bursts
+-- are capped so that enough quota remains for one call every `gap_ms` until older calls expire.
 local function read_chat_wait(log, pause, size, window_ms, gap_ms)
   local wait_ms = read_ms_left(pause)
   for used, called_at in ipairs(call('LRANGE', log, 0, size - 1)) do

@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- Pauses a chat after a 429.
+-- Blocks API calls to a chat after an HTTP 429.
 --
 -- Reply: nil
 local pause = KEYS[1]

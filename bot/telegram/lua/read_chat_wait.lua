@@ -1,5 +1,5 @@
 #!lua flags=no-writes
--- Reply: how many milliseconds a chat must wait for its next call
+-- Reply: the delay in milliseconds until the rate limit allows another call to this chat
 local log = KEYS[1]
 local pause = KEYS[2]
 local size = tonumber(ARGV[1])

@@ -1,13 +1,13 @@
 #!lua flags=allow-oom
--- Records message IDs, and returns the latest ones.
--- It runs before every delivery, and deliveries must go on while Redis is out of memory.
+-- Records message IDs and returns the most recent ones. Uses allow-oom because it runs before every
+-- delivery, and deliveries must continue while Redis is out of memory.
 local messages_key = KEYS[1]
 local max_messages = tonumber(ARGV[1])
 local ttl_s = ARGV[2]
 local has_round = ARGV[3] == '1'
 local message_ids = { unpack(ARGV, 4) }
 
-if has_round then table.insert(message_ids, 0) end -- creates the key; 0 is above every board
+if has_round then table.insert(message_ids, 0) end -- placeholder ID that creates the key
 if has_round or redis.call('EXISTS', messages_key) == 1 then
   for _, id in ipairs(message_ids) do redis.call('ZADD', messages_key, id, id) end
   redis.call('ZREMRANGEBYRANK', messages_key, 0, -max_messages - 1)

@@ -1,5 +1,5 @@
 #!lua flags=allow-oom
--- Reserves a call if it may be made now.
+-- Reserves an API call if the per-chat and global rate limits allow it.
 --
 -- Reply: { chat_wait_ms, global_wait_ms }, which are both 0 if the call is reserved
 local log = KEYS[1]
@@ -11,12 +11,12 @@ local size = tonumber(ARGV[1])
 local window_ms = tonumber(ARGV[2])
 local gap_ms = tonumber(ARGV[3])
 local chat = ARGV[4]
-local headroom = tonumber(ARGV[5]) -- calls of the global limit that this call must leave free
-local max_rate = tonumber(ARGV[6]) or math.huge -- the operator's bound
+local headroom = tonumber(ARGV[5]) -- global rate limit slots that this call must leave free
+local max_rate = tonumber(ARGV[6]) or math.huge -- the configured global limit
 local BULK_RATE = 20
 local MAX_LOG_SIZE = 20
 
--- Returns how long it takes until fewer than `limit` calls count in a global window.
+-- Returns the time until a global rate limit window holds fewer than `limit` calls.
 local function read_window_wait(window, limit)
   call('ZREMRANGEBYSCORE', window, '-inf', now)
   call('ZREMRANGEBYSCORE', window, now + COUNTS_IN_FLIGHT_MS + 1, '+inf') -- the clock was set back

@@ -1,4 +1,4 @@
-"""Classifies Telegram's errors. Most differ only in their description."""
+"""Classifies Bot API errors, most of which can only be distinguished by their message text."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -29,10 +29,10 @@ _MESSAGE_GONE: Final = ("message to edit not found", "can't be edited", "message
 def classify(
     error: TelegramError, messages: Sequence[OutgoingMessage]
 ) -> delivery.DeliveryResult | None:
-    """Return what a failed call means for its messages, or None if they may have been sent.
+    """Map a Bot API error to a delivery result, or None if the messages may have been sent.
 
     Raises:
-        BadRequest: Telegram rejects the content.
+        BadRequest: If Telegram rejected the message content.
     """
     match error:
         case ChatMigrated():
@@ -45,7 +45,7 @@ def classify(
             return delivery.ChatGone(error.message)
         case BadRequest() if _has_any(error, _TOPIC_GONE):
             return delivery.Undeliverable(messages, error.message, _has_any(error, _TOPIC_DELETED))
-        case BadRequest():  # our fault
+        case BadRequest():  # indicates a bug in our request
             raise error
     if _is_unanswered(error):
         return None
@@ -53,7 +53,7 @@ def classify(
 
 
 def is_content_rejected(error: TelegramError) -> bool:
-    """Return whether the error is a ``BadRequest`` that doesn't blame the chat or the topic."""
+    """Return whether the error is a ``BadRequest`` not caused by an unavailable chat or topic."""
     return isinstance(error, BadRequest) and not _has_any(error, _TOPIC_GONE + _CHAT_GONE)
 
 
@@ -68,7 +68,7 @@ def is_unmodified(error: BadRequest) -> bool:
 
 
 def _is_unanswered(error: TelegramError) -> bool:
-    """Whether Telegram's response is missing, so that the call may have had its effect."""
+    """Return whether the call got no response, in which case it may still have succeeded."""
     if isinstance(error, api.NotSentError):
         return False
     if isinstance(error, api.NoResponseError):
