@@ -7,18 +7,49 @@ from typing import Any, Final
 import pytest
 import sqlalchemy as sa
 from alembic import command
+from pydantic import SecretStr
 
+from bot.runtime.installation import WrongBotError, check_installation
 from bot.runtime.startup import open_services
 from bot.settings import load_settings
-from engine.game.messages import Leaderboard, Message, Profile, RoundOver, Winner
+from engine import redis_keys
+from engine.game.messages import (
+    AdminAction,
+    BoardUpdate,
+    GuessResult,
+    Leaderboard,
+    Message,
+    Profile,
+    RoundOver,
+    SealList,
+    Winner,
+)
+from engine.game.model import BoardMessage
+from engine.service.core import cards
 from engine.service.core.context import Services
+from engine.service.core.directory import register_room
+from engine.service.core.heartbeat import read_processes, read_records
+from engine.service.core.metrics import RoomLoad
+from engine.service.workers.delivery import DeliveryWorker
 from engine.store.database import Database
+from engine.store.privacy import NO_NAME
 from engine.store.tables import outbox
 from migrations.run import _config, open_transaction
 from testbed.fake_telegram import FakeTelegram
-from testbed.room import Room, score_all, unsent
+from testbed.room import ANA, Room, SilentMessenger, score_all, unsent
+from testbed.waiting import wait_until
 from tests.bot.telegram.inbound.entry import handle_all, open_inbox
-from tests.system.upgrade.record import PAUSED_CHAT, SAMPLES, leave_messages_and_a_paused_guess
+from tests.engine.service.deleting import finish_deletions, press_delete
+from tests.support.tasks import running
+from tests.system.upgrade.record import (
+    CARD_DAY,
+    HANDOVER_CHAT,
+    PAUSED_CHAT,
+    SAMPLES,
+    SENT_MESSAGE_ID,
+    TG_BOT_ID,
+    leave_messages_and_a_paused_guess,
+)
 
 _SAMPLES: Final = json.loads(SAMPLES.read_text())
 
@@ -75,6 +106,62 @@ async def test_updates_guesses_and_a_draft_finish_a_round_and_a_pause_still_hold
     await paused.post("/resume", message_id=1_000)
     await score_all(upgraded)
     assert (await paused.round()).guess_count == 1
+
+
+async def test_optional_message_fields_keep_their_values(upgraded: Services) -> None:
+    """A field that is read under the wrong name would silently get its default."""
+    room = Room(upgraded, PAUSED_CHAT)
+    (result,) = await room.messages(GuessResult)
+    (round_over,) = await room.messages(RoundOver)
+    (seal_list,) = await room.messages(SealList)
+    assert result.round == round_over.round
+    assert len(seal_list.seals[0].emoji_ids) == 4
+    assert any(update.changes_keys for update in await room.messages(BoardUpdate))
+
+
+async def test_deleteme_removes_the_name_from_old_outbox_rows(upgraded: Services) -> None:
+    room = Room(upgraded, PAUSED_CHAT)
+    await press_delete(room, ANA)
+    await finish_deletions(upgraded)
+    async with upgraded.database.reading() as sql:
+        bodies = "".join((await sql.execute(sa.select(outbox.c.body))).scalars())
+    assert '"Ana"' not in bodies
+    assert '"Ben"' in bodies
+    assert (await room.messages(RoundOver))[0].winner == NO_NAME
+    assert (await room.messages(AdminAction))[0].name == NO_NAME
+
+
+async def test_old_installation_record_still_identifies_the_bot(upgraded: Services) -> None:
+    assert await upgraded.redis.exists(redis_keys.INSTALLATION)
+    settings = load_settings().model_copy(update={"telegram_token": SecretStr("9:token")})
+    with pytest.raises(WrongBotError, match=f"bot {TG_BOT_ID}"):
+        await check_installation(settings, upgraded.database, upgraded.redis)
+
+
+async def test_old_heartbeat_reports_both_latencies(upgraded: Services) -> None:
+    written_ms = min(record.written_ms for record in await read_records(upgraded.redis))
+    processes = await read_processes(upgraded.redis, written_ms)
+    assert processes.guess_times[RoomLoad.QUIET].total() == 3
+    assert processes.answer_times[RoomLoad.QUIET] == {800: 1}
+
+
+async def test_old_delivery_handover_records_the_board(upgraded: Services) -> None:
+    room = Room(upgraded, HANDOVER_CHAT)
+    board = BoardMessage(SENT_MESSAGE_ID, (await room.round()).id)
+
+    async def is_recorded() -> bool:
+        return (await register_room(upgraded, room.location)).board == board
+
+    async with running(DeliveryWorker(upgraded, SilentMessenger(), lease_ms=30_000).run):
+        await wait_until(is_recorded, "the board is recorded")
+
+
+async def test_old_results_card_is_still_due_for_an_edit(upgraded: Services) -> None:
+    room = await register_room(upgraded, Room(upgraded, HANDOVER_CHAT).location)
+    card = await cards.find_card(upgraded, room.chat, CARD_DAY)
+    assert card == cards.Card(HANDOVER_CHAT, SENT_MESSAGE_ID, is_digest=True)
+    stale = [await cards.take_stale(upgraded) for _ in range(2)]
+    assert cards.StaleCard(room.chat, CARD_DAY) in stale
 
 
 async def test_next_samples_will_have_each_kind_of_message(services: Services) -> None:
