@@ -10,7 +10,7 @@ from engine.ids import ActionId, PlayerId
 Values = Mapping[str, int | str | None]
 
 
-class Verb(StrEnum):
+class ActionType(StrEnum):
     """The type of an operator action, as stored in the audit trail."""
 
     PAUSE = "pause"
@@ -38,7 +38,7 @@ class Action:
     ``player_id`` is set if a drain was limited to one player's guesses.
     """
 
-    verb: Verb
+    verb: ActionType
     target: str
     before: Values
     after: Values

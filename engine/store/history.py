@@ -5,7 +5,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from engine.game.operations import Action, HistoryEntry, Operator, Verb
+from engine.game.operations import Action, ActionType, HistoryEntry, Operator
 from engine.ids import ActionId
 from engine.store.statements import Connection, insert_new
 from engine.store.tables import chats, history, rooms
@@ -63,5 +63,5 @@ async def has_action_since(sql: Connection, targets: list[str], since_ms: int) -
 def _build_entry(row: sa.Row[Any]) -> HistoryEntry:
     before = json.loads(row.before)
     after = json.loads(row.after)
-    action = Action(Verb(row.verb), row.target, before, after, row.player)
+    action = Action(ActionType(row.verb), row.target, before, after, row.player)
     return HistoryEntry(row.id, row.at_ms, Operator(row.operator, row.tool), action, row.title)

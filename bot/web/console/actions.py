@@ -8,7 +8,7 @@ from starlette.exceptions import HTTPException
 
 from bot.web.console.queries import ActionForm, ActionQuery
 from engine.game.model import LIMITS
-from engine.game.operations import Operator, Values, Verb
+from engine.game.operations import ActionType, Operator, Values
 from engine.ids import RoomId
 from engine.service.core import directory, limits
 from engine.service.core.context import Services
@@ -39,7 +39,7 @@ async def find_targets(services: Services, query: ActionQuery) -> list[Target]:
     Raises:
         HTTPException: 404 if no room matches, 400 if more than ``MAX_ROOMS`` do.
     """
-    if query.verb in {Verb.REDRIVE, Verb.DELETE_DEAD}:
+    if query.verb in {ActionType.REDRIVE, ActionType.DELETE_DEAD}:
         dead = await status.read_dead_by_room(services)
         counts = {room: len(jobs) for room, jobs in dead.items() if query.room in {None, room}}
     else:
@@ -77,22 +77,22 @@ async def run_action(services: Services, operator: Operator, form: ActionForm) -
             Dead-letter actions also work on deleted rooms.
     """
     match form.verb:
-        case Verb.PAUSE | Verb.RESUME:
-            is_paused = form.verb is Verb.PAUSE
+        case ActionType.PAUSE | ActionType.RESUME:
+            is_paused = form.verb is ActionType.PAUSE
             for room in await _find_remaining_rooms(services, form):
                 await actions.set_room_pause(services, operator, room, is_paused=is_paused)
-        case Verb.SET:
+        case ActionType.SET:
             changes = _read_changes(form)
             for room in await _find_remaining_rooms(services, form):
                 await actions.set_room_limits(services, operator, room, changes)
-        case Verb.DRAIN:
+        case ActionType.DRAIN:
             for room in await _find_remaining_rooms(services, form):
                 if form.player is None:
                     await actions.drain_updates(services, operator, room)
                 await actions.drain(services, operator, room, form.player)
-        case Verb.REDRIVE:
+        case ActionType.REDRIVE:
             await actions.redrive(services, operator, form.rooms)
-        case Verb.DELETE_DEAD:
+        case ActionType.DELETE_DEAD:
             await actions.delete_dead(services, operator, form.rooms)
 
 

@@ -28,7 +28,7 @@ from bot.web.console.trends import Trends
 from bot.web.console.views import Context, Views
 from bot.web.credentials import read_credentials
 from bot.web.streams import EventStreams
-from engine.game.operations import Operator, Verb
+from engine.game.operations import ActionType, Operator
 from engine.retries import is_set_within, log_outage
 from engine.service.core.context import Services
 from engine.service.core.errors import SERVER_ERRORS, describe_error, is_bug
@@ -210,7 +210,7 @@ class Console:
         grant.check_form_token(self._key, fields.get("form_token", ""))
         form = queries.parse(queries.ActionForm, fields)
         await actions.run_action(self._services, Operator(grant.name, "console"), form)
-        if form.verb in {Verb.REDRIVE, Verb.DELETE_DEAD}:
+        if form.verb in {ActionType.REDRIVE, ActionType.DELETE_DEAD}:
             return RedirectResponse("dead", 303)
         if len(form.rooms) == 1:
             return RedirectResponse(f"room?room={form.rooms[0]}", 303)

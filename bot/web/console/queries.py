@@ -7,12 +7,12 @@ from typing import Annotated, TypeVar
 from pydantic import AfterValidator, BaseModel, BeforeValidator, StringConstraints, ValidationError
 from starlette.exceptions import HTTPException
 
-from engine.game.operations import RoomFilter, RoomKind, Verb
+from engine.game.operations import ActionType, RoomFilter, RoomKind
 from engine.ids import ACTION, PLAYER, ROOM, ActionId, PlayerId, RoomId, check
 
 
-def _check_room_verb(verb: Verb) -> Verb:
-    if verb is Verb.REVOKE:
+def _check_room_action(verb: ActionType) -> ActionType:
+    if verb is ActionType.REVOKE:
         raise ValueError("this action does not apply to rooms")
     return verb
 
@@ -22,7 +22,7 @@ _Player = Annotated[PlayerId, AfterValidator(partial(check, kind=PLAYER))]
 _Action = Annotated[ActionId, AfterValidator(partial(check, kind=ACTION))]
 # PostgreSQL rejects text that contains NUL.
 _Text = Annotated[str, StringConstraints(strip_whitespace=True, pattern=r"^[^\x00]*$")]
-_RoomVerb = Annotated[Verb, AfterValidator(_check_room_verb)]
+_RoomActionType = Annotated[ActionType, AfterValidator(_check_room_action)]
 
 M = TypeVar("M", bound=BaseModel)
 
@@ -54,7 +54,7 @@ class HistoryQuery(BaseModel):
 class ActionQuery(RoomsQuery):
     """An action to confirm. Without a room ID, it applies to all rooms matching the filter."""
 
-    verb: _RoomVerb
+    verb: _RoomActionType
     room: _Room | None = None
     player: _Player | None = None
 
@@ -66,7 +66,7 @@ class ActionForm(BaseModel):
     page was shown. Blank limit and plan fields leave the current values unchanged.
     """
 
-    verb: _RoomVerb
+    verb: _RoomActionType
     rooms: Annotated[list[_Room], BeforeValidator(lambda text: text.split())]
     player: _Player | None = None
     ceiling: _Text = ""

@@ -13,14 +13,14 @@ from typing import Any, Final
 
 from engine import ids, redis_keys
 from engine.lanes import RedisClient, write_even_if_full
-from engine.service.core.metrics import Metrics, RoomLoad, TimeHistogram
+from engine.service.core.metrics import LatencyHistogram, Metrics, RoomLoad
 
 BEAT_S: Final = 5
 _MINUTE_MS: Final = 60_000
 _BEATS_PER_MINUTE: Final = 12
 _REJECTION_MINUTES: Final = 10
 
-_ReportedTimes = dict[str, list[tuple[int, int]]]
+_ReportedLatencies = dict[str, list[tuple[int, int]]]
 """Maps each ``RoomLoad`` to a list of (latency in milliseconds, guess count) pairs."""
 
 
@@ -72,29 +72,36 @@ class HeartbeatRecord:
     written_ms: int = 0
     events: dict[str, int] = field(default_factory=dict)
     scored: dict[str, int] = field(default_factory=dict)
-    guess_times: _ReportedTimes = field(default_factory=dict)
-    answer_times: _ReportedTimes = field(default_factory=dict)
+    scoring_latency: _ReportedLatencies = field(default_factory=dict)
+    reply_latency: _ReportedLatencies = field(default_factory=dict)
     rejections: dict[str, dict[str, int]] = field(default_factory=dict)
     pending_at_telegram: int | None = None
     webhook_refusal: str | None = None
 
 
-class TimeWindow:
+_JSON_KEYS: Final = {name: name for name in HeartbeatRecord.__slots__} | {
+    "scoring_latency": "guess_times",
+    "reply_latency": "answer_times",
+}
+"""The stored key of each field. The keys never change, because other versions read them too."""
+
+
+class LatencyWindow:
     """A one-minute sliding window over a latency histogram."""
 
-    def __init__(self, histogram: TimeHistogram) -> None:
+    def __init__(self, histogram: LatencyHistogram) -> None:
         self._histogram = histogram
         self._beats = {load: deque[Counter[int]](maxlen=_BEATS_PER_MINUTE) for load in RoomLoad}
 
-    def advance(self) -> _ReportedTimes:
+    def advance(self) -> _ReportedLatencies:
         """Move new samples from the histogram into the window, and return the window totals."""
-        reported: _ReportedTimes = {}
-        for load, new_times in self._histogram.new_times.items():
+        reported: _ReportedLatencies = {}
+        for load, new_latencies in self._histogram.new_latencies.items():
             beats = self._beats[load]
-            beats.append(new_times.copy())
-            new_times.clear()
-            times = sum(beats, Counter[int]())
-            reported[load] = list(times.items())
+            beats.append(new_latencies.copy())
+            new_latencies.clear()
+            latencies = sum(beats, Counter[int]())
+            reported[load] = list(latencies.items())
         return reported
 
 
@@ -107,8 +114,8 @@ class Heartbeat:
         self._redis = redis
         self._metrics = metrics
         self._scored_by_beat: deque[Counter[str]] = deque(maxlen=_BEATS_PER_MINUTE)
-        self._guess_times = TimeWindow(metrics.guess_times)
-        self._answer_times = TimeWindow(metrics.answer_times)
+        self._scoring_latency = LatencyWindow(metrics.scoring_latency)
+        self._reply_latency = LatencyWindow(metrics.reply_latency)
         self._reported_updates: Counter[str] = Counter()
 
     async def lease_node(self, now_ms: int) -> int:
@@ -140,12 +147,12 @@ class Heartbeat:
         record.written_ms = now_ms
         self._add_events(now_ms)
         self._add_scored()
-        record.guess_times = self._guess_times.advance()
-        record.answer_times = self._answer_times.advance()
+        record.scoring_latency = self._scoring_latency.advance()
+        record.reply_latency = self._reply_latency.advance()
         self._add_rejections(now_ms)
         minutes = _REJECTION_MINUTES if record.rejections else 1
         expires_ms = max([now_ms + minutes * _MINUTE_MS, *record.events.values()])
-        text = json.dumps({name: getattr(record, name) for name in HeartbeatRecord.__slots__})
+        text = json.dumps({key: getattr(record, name) for name, key in _JSON_KEYS.items()})
         key = redis_keys.heartbeat(node)
         ttl_ms = expires_ms - now_ms
         return bool(await write_even_if_full(self._redis, "SET", key, text, "PX", ttl_ms, *options))
@@ -179,30 +186,30 @@ class Heartbeat:
         self.record.rejections = rejections
 
 
-class TimeCounts(Counter[int]):
+class LatencyCounts(Counter[int]):
     """A latency distribution that maps milliseconds to guess counts."""
 
     @property
     def p95_ms(self) -> int:
         """The nearest-rank 95th percentile, or 0 if there are no samples."""
         remaining = self.total() * 95 / 100
-        for time_ms, count in sorted(self.items()):
+        for latency_ms, count in sorted(self.items()):
             remaining -= count
             if remaining <= 0:
-                return time_ms
+                return latency_ms
         return 0
 
 
-class TimesByLoad(dict[str, TimeCounts]):
+class LatencyByLoad(dict[str, LatencyCounts]):
     """Latency distributions aggregated across processes, keyed by ``RoomLoad``."""
 
     def __init__(self) -> None:
-        super().__init__({load: TimeCounts() for load in RoomLoad})
+        super().__init__({load: LatencyCounts() for load in RoomLoad})
 
-    def add(self, reported: _ReportedTimes) -> None:
+    def add(self, reported: _ReportedLatencies) -> None:
         """Merge in the latencies from one heartbeat record."""
-        for load, times in self.items():
-            times.update(dict(reported.get(load, [])))
+        for load, latencies in self.items():
+            latencies.update(dict(reported.get(load, [])))
 
 
 @dataclass(slots=True)
@@ -213,8 +220,8 @@ class Processes:
     roles: Counter[str] = field(default_factory=Counter)
     events: set[str] = field(default_factory=set)
     scored: Counter[str] = field(default_factory=Counter)
-    guess_times: TimesByLoad = field(default_factory=TimesByLoad)
-    answer_times: TimesByLoad = field(default_factory=TimesByLoad)
+    scoring_latency: LatencyByLoad = field(default_factory=LatencyByLoad)
+    reply_latency: LatencyByLoad = field(default_factory=LatencyByLoad)
     rejections: Counter[str] = field(default_factory=Counter)
     pending_at_telegram: int | None = None
     webhook_refusal: str | None = None
@@ -229,8 +236,8 @@ class Processes:
         self.count += bool(record.roles)
         self.roles.update(record.roles)
         self.scored.update(record.scored)
-        self.guess_times.add(record.guess_times)
-        self.answer_times.add(record.answer_times)
+        self.scoring_latency.add(record.scoring_latency)
+        self.reply_latency.add(record.reply_latency)
         if record.roles and record.pending_at_telegram is not None:
             self.pending_at_telegram = record.pending_at_telegram
         if record.roles and record.webhook_refusal is not None:
@@ -251,7 +258,7 @@ async def read_records(redis: RedisClient) -> list[HeartbeatRecord]:
 def _parse_record(text: bytes) -> HeartbeatRecord:
     """Parse a heartbeat from JSON, ignoring unknown fields added by newer versions."""
     fields = json.loads(text)
-    known = {name: fields[name] for name in HeartbeatRecord.__slots__ if name in fields}
+    known = {name: fields[key] for name, key in _JSON_KEYS.items() if key in fields}
     return HeartbeatRecord(**known)
 
 

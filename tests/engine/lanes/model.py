@@ -18,12 +18,18 @@ class Model:
     """A queue; its ``state`` is what the server should hold."""
 
     def __init__(
-        self, *, ceiling: int, cap: int, lane_cap: int, max_attempts: int, lap_jobs: int | None
+        self,
+        *,
+        ceiling: int,
+        cap: int,
+        lane_cap: int,
+        max_attempts: int,
+        jobs_per_cycle: int | None,
     ) -> None:
         """A queue with ``lap_jobs`` is exclusive."""
         self.state = State()
         self._ceiling = ceiling
-        self._lap_jobs = lap_jobs
+        self._jobs_per_cycle = jobs_per_cycle
         self._caps = cap, lane_cap
         self._max_attempts = max_attempts
         self._visit: tuple[str, int] | None = None
@@ -72,9 +78,9 @@ class Model:
         self._process_due_entries(now)
         if self.is_paused or not state.ring:
             return []
-        if self._lap_jobs:
+        if self._jobs_per_cycle:
             head = state.ring[: min(count, max_groups or count)]
-            quantum = self._choose_quantum(head, count, self._lap_jobs)
+            quantum = self._choose_quantum(head, count, self._jobs_per_cycle)
             return self._claim_whole_visits(head, quantum, count, lease_ms, now)
         if self._visit and self._visit[0] != state.ring[0]:
             self._visit = None
@@ -95,12 +101,12 @@ class Model:
             self._forget_if_idle(group)
         return taken
 
-    def _choose_quantum(self, head: Sequence[str], count: int, lap_jobs: int) -> int:
+    def _choose_quantum(self, head: Sequence[str], count: int, jobs_per_cycle: int) -> int:
         state = self.state
         total = sum(state.gweight.get(group, 1) if group in head else 1 for group in state.ring)
         running = [lease[:14] for lease in state.active]
         heaviest = max(int(state.gweight.get(group, 1)) for group in [*head, *running])
-        return min(math.ceil(lap_jobs / total), max(count // heaviest, 8))
+        return min(math.ceil(jobs_per_cycle / total), max(count // heaviest, 8))
 
     def _claim_whole_visits(
         self, head: Sequence[str], quantum: int, count: int, lease_ms: int, now: int
@@ -139,7 +145,7 @@ class Model:
         for lease in expired:
             del state.active[lease]
         failures = [self._read_failures(lease[14:28]) for lease in expired]
-        may_keep_turn = bool(self._lap_jobs) and self._max_attempts > 2
+        may_keep_turn = bool(self._jobs_per_cycle) and self._max_attempts > 2
         at_limit = sum(count + 1 >= self._max_attempts for count in failures)
         spare_attempts = 1 if may_keep_turn and at_limit > 1 else 0
         for lease, count in zip(expired, failures, strict=True):
@@ -203,7 +209,7 @@ class Model:
         self.state.held[group] = now + hold_ms * 1000
         self._leave(group)
 
-    def hurry(self, group: str, starvation_limit_ms: int, now: int) -> None:
+    def prioritize(self, group: str, starvation_limit_ms: int, now: int) -> None:
         self.state.held.pop(group, None)
         self._join([group], now)
         ring = self.state.ring
@@ -365,7 +371,7 @@ class Model:
 
     def _count_free_slots(self, group: str) -> float:
         in_flight = sum(lease.startswith(group) for lease in self.state.active)
-        if self._lap_jobs and in_flight:
+        if self._jobs_per_cycle and in_flight:
             return 0
         return self.state.glimit.get(group, self._ceiling) - in_flight
 
@@ -376,8 +382,8 @@ class Model:
                 group in state.paused or group in state.held or self._count_free_slots(group) <= 0
             )
             if state.pending.get(group) and group not in state.ring and not is_blocked:
-                is_hurried = state.turns[group].pop("hurried", 0)
-                state.ring.insert(0 if is_hurried else len(state.ring), group)
+                is_prioritized = state.turns[group].pop("hurried", 0)
+                state.ring.insert(0 if is_prioritized else len(state.ring), group)
                 state.served[group] = now
 
     def _leave(self, group: str) -> None:

@@ -40,7 +40,7 @@ class Soak:
         self._random = random.Random(seed)
         max_attempts = (3, None, 2)[seed // 2 % 3]
         is_exclusive = seed % 2 == 1
-        lap_jobs = self._random.choice([6, 16, 200]) if is_exclusive else None
+        jobs_per_cycle = self._random.choice([6, 16, 200]) if is_exclusive else None
         ceiling = 100 if is_exclusive else self._random.choice([1, 3])
         self._lanes = Lanes(
             redis,
@@ -48,7 +48,7 @@ class Soak:
             job_kind="JOB",
             ceiling=ceiling,
             is_exclusive=is_exclusive,
-            lap_jobs=lap_jobs,
+            jobs_per_cycle=jobs_per_cycle,
             cap=CAP,
             lane_cap=LANE_CAP,
             max_attempts=max_attempts,
@@ -58,7 +58,7 @@ class Soak:
             cap=CAP,
             lane_cap=LANE_CAP,
             max_attempts=max_attempts or 0,
-            lap_jobs=lap_jobs,
+            jobs_per_cycle=jobs_per_cycle,
         )
         self._claimed: list[Job] = []
         self._jobs = 0
@@ -199,8 +199,8 @@ class Soak:
                 await lanes.resume(group)
                 model.resume(group, await self._now())
             case 8:
-                await Scripts(lanes.server, BASE).run("hurry", group, 3_000 * 1000)
-                model.hurry(group, 3_000, await self._now())
+                await Scripts(lanes.server, BASE).run("prioritize", group, 3_000 * 1000)
+                model.prioritize(group, 3_000, await self._now())
             case _:
                 model.is_paused = not model.is_paused and self._random.random() < 0.3
                 await (lanes.pause_queue() if model.is_paused else lanes.resume_queue())

@@ -47,15 +47,17 @@ async def _measure(lanes: Lanes, redis: Redis, free: int, blocked: int) -> list[
 async def test_command_count_does_not_depend_on_the_number_of_groups(
     redis: Redis, *, is_exclusive: bool
 ) -> None:
-    lanes = Lanes(redis, "cm", job_kind="JOB", is_exclusive=is_exclusive, lap_jobs=8)
+    lanes = Lanes(redis, "cm", job_kind="JOB", is_exclusive=is_exclusive, jobs_per_cycle=8)
     few = await _measure(lanes, redis, free=24, blocked=0)
     assert await _measure(lanes, redis, free=1_000, blocked=0) == few
     assert await _measure(lanes, redis, free=24, blocked=1_000) == few
 
 
-async def _fill(redis: Redis, groups: int, each: int, lap_jobs: int | None = 192) -> Lanes:
+async def _fill(redis: Redis, groups: int, each: int, jobs_per_cycle: int | None = 192) -> Lanes:
     """Return an exclusive queue in which every group has a backlog."""
-    lanes = Lanes(redis, "cm", job_kind="JOB", ceiling=96, is_exclusive=True, lap_jobs=lap_jobs)
+    lanes = Lanes(
+        redis, "cm", job_kind="JOB", ceiling=96, is_exclusive=True, jobs_per_cycle=jobs_per_cycle
+    )
     numbers = range(groups * each)
     await lanes.enqueue_many(Submission(room(it % groups), job(it), b"") for it in numbers)
     return lanes
@@ -66,7 +68,7 @@ def _count_by_group(jobs: list[Job]) -> Counter[str]:
 
 
 async def test_exclusive_queue_serves_no_group_until_its_jobs_are_settled(redis: Redis) -> None:
-    lanes = await _fill(redis, groups=2, each=10, lap_jobs=16)
+    lanes = await _fill(redis, groups=2, each=10, jobs_per_cycle=16)
     claimed = await lanes.claim(100, 60_000)
     first, second, *others = [it for it in claimed if it.group == room(0)]
     await lanes.release(others)
@@ -88,7 +90,7 @@ async def test_exclusive_visits_get_shorter_as_more_groups_wait(
 
 
 async def test_exclusive_visit_without_a_lap_takes_the_groups_ceiling(redis: Redis) -> None:
-    lanes = await _fill(redis, groups=3, each=100, lap_jobs=None)
+    lanes = await _fill(redis, groups=3, each=100, jobs_per_cycle=None)
     await lanes.limit(room(1), 2)
     claimed = await lanes.claim(1_000, 60_000)
     assert _count_by_group(claimed) == {room(0): 96, room(1): 2, room(2): 96}
@@ -127,7 +129,7 @@ async def test_queue_becomes_exclusive_with_jobs_in_flight_and_a_visit_unfinishe
 
 
 async def test_audit_takes_an_exclusive_group_in_flight_off_the_ring(redis: Redis) -> None:
-    lanes = await _fill(redis, groups=1, each=10, lap_jobs=2)
+    lanes = await _fill(redis, groups=1, each=10, jobs_per_cycle=2)
     await lanes.claim(96, 60_000)
     await redis.rpush(f"{BASE}ring", room(0))
     assert await lanes.audit(repair=True) == [f"the ring has {room(0)} 1 times, not 0"]

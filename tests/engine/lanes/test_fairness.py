@@ -169,11 +169,11 @@ async def test_no_sending_or_failure_pattern_earns_extra_turns(
 async def test_hurried_group_is_next_unless_another_is_starving(lanes: Lanes, redis: Redis) -> None:
     await lanes.enqueue_many([Submission(room(number), job(number), b"") for number in range(4)])
     await lanes.hold(room(3), 60_000)
-    await lanes.enqueue_many([Submission(room(3), job(4), b"", hurry=True)])
+    await lanes.enqueue_many([Submission(room(3), job(4), b"", prioritize=True)])
     (first,) = await lanes.claim(1, 60_000)
     assert first.id == job(3)
     await travel(redis, 61_000)
-    await lanes.enqueue_many([Submission(room(2), job(5), b"", hurry=True)])
+    await lanes.enqueue_many([Submission(room(2), job(5), b"", prioritize=True)])
     (second,) = await lanes.claim(1, 60_000)
     assert second.id == job(0)
 
@@ -184,7 +184,7 @@ async def test_group_that_is_hurried_at_its_ceiling_is_next_once_it_has_a_slot(
     await lanes.limit(room(0), 1)
     await lanes.enqueue_many([Submission(room(number), job(number), b"") for number in range(3)])
     running = await lanes.claim(1, 60_000)
-    await lanes.enqueue_many([Submission(room(0), job(3), b"", hurry=True)])
+    await lanes.enqueue_many([Submission(room(0), job(3), b"", prioritize=True)])
     (following,) = await lanes.claim(1, 60_000, completed=running)
     assert following.id == job(3)
 
@@ -195,12 +195,12 @@ async def test_hold_by_a_running_job_does_not_delay_a_job_that_was_hurried_meanw
     await lanes.limit(room(0), 1)
     await lanes.enqueue(room(0), job(0), b"")
     running = await lanes.claim(1, 60_000)
-    await lanes.enqueue_many([Submission(room(0), job(1), b"", hurry=True)])
+    await lanes.enqueue_many([Submission(room(0), job(1), b"", prioritize=True)])
     await lanes.hold(room(0), 60_000)
-    hurried = await lanes.claim(1, 60_000, completed=running)
-    assert [each.id for each in hurried] == [job(1)]
+    prioritized = await lanes.claim(1, 60_000, completed=running)
+    assert [each.id for each in prioritized] == [job(1)]
     await lanes.hold(room(0), 60_000)
-    await lanes.release(hurried)
+    await lanes.release(prioritized)
     assert not await lanes.claim(1, 60_000)
 
 

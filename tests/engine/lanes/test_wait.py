@@ -64,7 +64,7 @@ async def test_the_end_of_a_hold_wakes_a_worker(lanes: Lanes) -> None:
     await lanes.hold(room(1), 60_000)
     await lanes.enqueue(room(1), job(1), b"")
     taker = asyncio.create_task(_take_one(lanes))
-    await lanes.enqueue_many([Submission(room(1), job(2), b"", hurry=True)])
+    await lanes.enqueue_many([Submission(room(1), job(2), b"", prioritize=True)])
     async with asyncio.timeout(TIMEOUT_S):
         assert (await taker).id == job(1)
 

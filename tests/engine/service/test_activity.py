@@ -77,7 +77,7 @@ async def test_older_weeks_are_not_read_and_a_live_view_counts_once(
 ) -> None:
     monkeypatch.setattr(activity, "_PAGE_ROWS", 1)
     monkeypatch.setattr(activity, "_MAX_WAIT_S", 600)
-    monkeypatch.setattr(activity, "_REST_FACTOR", 10**9)
+    monkeypatch.setattr(activity, "_TTL_FACTOR", 10**9)
     await play_round(Room(services), ANA, BEN, MIRA)
     pass_time(8 * DAY_MS)
     cache = ActivityCache(services)
@@ -90,7 +90,7 @@ async def test_older_weeks_are_not_read_and_a_live_view_counts_once(
 async def test_live_view_of_a_small_bot_soon_shows_its_first_game(
     services: Services, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(activity, "_REST_FACTOR", 1)  # a busy machine makes any count slow
+    monkeypatch.setattr(activity, "_TTL_FACTOR", 1)  # a busy machine makes any count slow
     cache = ActivityCache(services)
     await cache.read()
     await play_round(Room(services), ANA)

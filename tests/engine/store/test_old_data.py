@@ -17,8 +17,8 @@ from engine.service.admin.languages import read_chosen_languages
 from engine.service.core.context import Services
 from engine.store import rooms
 from engine.store.database import Database
+from engine.store.leaderboards import ALL_TIME, list_winners, read_wins
 from engine.store.outbox import find_delivery
-from engine.store.records import ALL_TIME, list_winners, read_wins
 from migrations.run import _config, open_transaction
 from testbed.room import Room
 

@@ -141,8 +141,8 @@ async def test_old_installation_record_still_identifies_the_bot(upgraded: Servic
 async def test_old_heartbeat_reports_both_latencies(upgraded: Services) -> None:
     written_ms = min(record.written_ms for record in await read_records(upgraded.redis))
     processes = await read_processes(upgraded.redis, written_ms)
-    assert processes.guess_times[RoomLoad.QUIET].total() == 3
-    assert processes.answer_times[RoomLoad.QUIET] == {800: 1}
+    assert processes.scoring_latency[RoomLoad.QUIET].total() == 3
+    assert processes.reply_latency[RoomLoad.QUIET] == {800: 1}
 
 
 async def test_old_delivery_handover_records_the_board(upgraded: Services) -> None:

@@ -14,8 +14,8 @@ from unittest.mock import patch
 from telegram.error import NetworkError, TimedOut
 
 from bot.telegram.client.api import CutResponseError, Json, NoResponseError
+from bot.telegram.inbound.poller_election import LOCK_S, PollerElection
 from bot.telegram.inbound.polling import Poller
-from bot.telegram.inbound.polling_turn import LOCK_S, PollingTurn
 from bot.telegram.inbound.shedding import Shedder
 
 _MAX_S: Final = 900
@@ -186,8 +186,8 @@ async def _poll_all(line: Line, clock: _Clock, seed: int) -> dict[int, float]:
     async with asyncio.TaskGroup() as tasks:
         for _ in range(line.bots):
             lock: Any = _Lock(shared, clock) if line.bots > 1 else None
-            turn = PollingTurn(telegram, recorder, lock)
-            poller = Poller(telegram, recorder, turn, Shedder(recorder.metrics))
+            election = PollerElection(telegram, recorder, lock)
+            poller = Poller(telegram, recorder, election, Shedder(recorder.metrics))
             tasks.create_task(poller.run(stop))
         while clock.now_s < _MAX_S and len(recorder.received_s) < len(line.updates):  # noqa: ASYNC110 - the time is virtual
             await asyncio.sleep(1)

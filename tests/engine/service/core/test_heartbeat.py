@@ -27,11 +27,11 @@ async def test_killed_process_stops_counting_before_its_rejections_and_failures_
 async def test_scored_guesses_count_for_twelve_beats(services: Services) -> None:
     for _ in range(15):
         services.metrics.scored_by_room["room"] += 1
-        services.metrics.guess_times.record(RoomLoad.QUIET, 1_234)
+        services.metrics.scoring_latency.record(RoomLoad.QUIET, 1_234)
         await services.beat()
     processes = await services.read_processes()
     assert processes.scored == {"room": 12}
-    assert processes.guess_times[RoomLoad.QUIET] == {1_200: 12}
+    assert processes.scoring_latency[RoomLoad.QUIET] == {1_200: 12}
 
 
 async def test_records_of_older_and_newer_versions_are_read(services: Services) -> None:
@@ -44,5 +44,5 @@ async def test_records_of_older_and_newer_versions_are_read(services: Services) 
     await services.redis.set(redis_keys.heartbeat(services.ids.node), json.dumps(record))
     processes = await services.read_processes()
     assert processes.roles == {"worker": 1}
-    assert processes.guess_times == {"quiet": {20: 3}, "backlogged": {}}
-    assert processes.answer_times == {"quiet": {}, "backlogged": {}}
+    assert processes.scoring_latency == {"quiet": {20: 3}, "backlogged": {}}
+    assert processes.reply_latency == {"quiet": {}, "backlogged": {}}

@@ -11,7 +11,7 @@ from typing import Final
 import structlog
 from telegram.constants import ChatType, MessageAttachmentType
 
-from bot.command_parser import find_command, reduce_input
+from bot.command_parser import find_command, sanitize_input
 from bot.telegram.buttons import callback_data
 from bot.telegram.client.api import Json
 from bot.telegram.inbound.envelopes import IS_ON_BOARD
@@ -31,79 +31,81 @@ _ATTACHMENTS: Final = frozenset(kind.value for kind in MessageAttachmentType)
 _log = structlog.get_logger(__name__)
 
 
-def reduce_update(update: Json, bot_username: str) -> Json:
+def sanitize_update(update: Json, bot_username: str) -> Json:
     """Return a copy with only the allowed fields, or just the ID if unknown or malformed."""
-    reduced = _pick_numbers(update, ["update_id"])
+    sanitized = _pick_numbers(update, ["update_id"])
     try:
         match update:
             case {"message": message}:
-                reduced["message"] = _reduce_message(message, bot_username)
+                sanitized["message"] = _sanitize_message(message, bot_username)
             case {"callback_query": query}:
-                reduced["callback_query"] = _reduce_press(query)
+                sanitized["callback_query"] = _sanitize_press(query)
             case {"my_chat_member": change}:
-                reduced["my_chat_member"] = _reduce_membership(change)
+                sanitized["my_chat_member"] = _sanitize_membership(change)
             case {"chat_member": change}:
-                reduced["chat_member"] = _reduce_membership(change)
+                sanitized["chat_member"] = _sanitize_membership(change)
     except (AttributeError, KeyError, TypeError):
-        _log.exception("unreadable_update", update_id=reduced.get("update_id"))
-    return reduced
+        _log.exception("unreadable_update", update_id=sanitized.get("update_id"))
+    return sanitized
 
 
-def _reduce_message(message: Json, bot_username: str) -> Json:
-    reduced = _keep_location(message)
+def _sanitize_message(message: Json, bot_username: str) -> Json:
+    sanitized = _keep_location(message)
     if "left_chat_member" in message:
-        reduced["left_chat_member"] = _keep_account(message["left_chat_member"])
+        sanitized["left_chat_member"] = _keep_account(message["left_chat_member"])
     if "new_chat_members" in message:
-        reduced["new_chat_members"] = [_keep_account(user) for user in message["new_chat_members"]]
-    text = _reduce_text(message, bot_username)
+        sanitized["new_chat_members"] = [
+            _keep_account(user) for user in message["new_chat_members"]
+        ]
+    text = _sanitize_text(message, bot_username)
     if text is None:
-        return reduced
-    reduced["text"] = text
-    reduced["chat"] |= _pick(message["chat"], "title")
-    reduced |= _keep_sender(message)
+        return sanitized
+    sanitized["text"] = text
+    sanitized["chat"] |= _pick(message["chat"], "title")
+    sanitized |= _keep_sender(message)
     if text != OMITTED and "from" in message:
-        reduced["from"] = _keep_player(message["from"])
+        sanitized["from"] = _keep_player(message["from"])
     replied = message.get("reply_to_message")
     if replied and (text.startswith("/") or replied.get("is_automatic_forward")):
-        reduced["reply_to_message"] = _reduce_replied(replied, text)
-    return reduced
+        sanitized["reply_to_message"] = _sanitize_replied(replied, text)
+    return sanitized
 
 
-def _reduce_replied(replied: Json, text: str) -> Json:
+def _sanitize_replied(replied: Json, text: str) -> Json:
     """Sanitize a replied-to message, keeping its author only if the command needs it."""
     command = find_command(text)
-    reduced = _keep_location(replied)
+    sanitized = _keep_location(replied)
     is_real_reply = "forum_topic_created" not in replied  # topic messages are implicit replies
     if command and command.reads_reply and is_real_reply and "from" in replied:
         author = replied["from"]
-        reduced["from"] = _keep_account(author) | _pick(author, "first_name", "last_name")
-    return reduced
+        sanitized["from"] = _keep_account(author) | _pick(author, "first_name", "last_name")
+    return sanitized
 
 
-def _reduce_text(message: Json, bot_username: str) -> str | None:
+def _sanitize_text(message: Json, bot_username: str) -> str | None:
     """Return the sanitized message text, or None if the message is unrelated to the game."""
     is_private = message["chat"]["type"] == ChatType.PRIVATE
     if "text" in message:
-        return reduce_input(message["text"], bot_username, is_private=is_private)
+        return sanitize_input(message["text"], bot_username, is_private=is_private)
     if is_private and not _ATTACHMENTS.isdisjoint(message):  # attachments also get a reply
         return OMITTED
     return None
 
 
-def _reduce_press(query: Json) -> Json:
-    reduced = {"id": query["id"], "from": _keep_player(query["from"]), "chat_instance": ""}
+def _sanitize_press(query: Json) -> Json:
+    sanitized = {"id": query["id"], "from": _keep_player(query["from"]), "chat_instance": ""}
     if _may_be_genuine(query):
-        reduced["data"] = query["data"]
+        sanitized["data"] = query["data"]
     if "message" in query:
-        reduced["message"] = _keep_location(query["message"])
-        reduced["message"]["chat"] |= _pick(query["message"]["chat"], "title")
+        sanitized["message"] = _keep_location(query["message"])
+        sanitized["message"]["chat"] |= _pick(query["message"]["chat"], "title")
         # Callback data can be forged for any message with buttons. Handlers delete outdated boards,
         # so verify that this message really is a board.
         if _is_on_board(query):
-            reduced[IS_ON_BOARD] = True
+            sanitized[IS_ON_BOARD] = True
         elif replied := query["message"].get("reply_to_message"):  # it may be a channel post
-            reduced["message"]["reply_to_message"] = _keep_location(replied)
-    return reduced
+            sanitized["message"]["reply_to_message"] = _keep_location(replied)
+    return sanitized
 
 
 def _may_be_genuine(query: Json) -> bool:
@@ -138,17 +140,17 @@ def _is_menu(message: Json) -> bool:
     return isinstance(last_action, callback_data.MenuAction)
 
 
-def _reduce_membership(change: Json) -> Json:
-    reduced = _keep_location(change) | _keep_sender(change)
-    reduced["chat"] |= _pick(change["chat"], "title")
+def _sanitize_membership(change: Json) -> Json:
+    sanitized = _keep_location(change) | _keep_sender(change)
+    sanitized["chat"] |= _pick(change["chat"], "title")
     for field in ("old_chat_member", "new_chat_member"):
         member = change[field]
         rights = _pick_numbers(member, member.keys())
-        reduced[field] = rights | {
+        sanitized[field] = rights | {
             "status": member["status"],
             "user": _keep_account(member["user"]),
         }
-    return reduced
+    return sanitized
 
 
 def _keep_location(message: Json) -> Json:

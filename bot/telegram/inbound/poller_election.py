@@ -11,7 +11,7 @@ from redis.asyncio.lock import Lock
 from telegram import Bot
 
 from bot.telegram.client.reachability import is_network_failure
-from bot.telegram.inbound.route import Route
+from bot.telegram.inbound.update_mode import UpdateMode
 from engine.lanes import REDIS_ERRORS
 from engine.retries import is_set_within
 
@@ -37,15 +37,15 @@ class PollerState(Enum):
     CUT_OFF = auto()
 
 
-class PollingTurn:
+class PollerElection:
     """Decides whether this process may poll.
 
     It must be able to reach Telegram and hold the polling lock, and no webhook may be set.
     """
 
-    def __init__(self, bot: Bot, route: Route, lock: Lock | None) -> None:
+    def __init__(self, bot: Bot, update_mode: UpdateMode, lock: Lock | None) -> None:
         self._bot = bot
-        self._route = route
+        self._update_mode = update_mode
         self.lock: Final = _PollingLock(lock)
         self.state = PollerState.CHECKING
 
@@ -96,18 +96,18 @@ class PollingTurn:
             self.state = PollerState.STANDBY
         elif self.state is PollerState.STANDBY:
             self.state = PollerState.CHECKING
-        if self._route.is_starting:
+        if self._update_mode.is_starting:
             await self._remove_webhook()
-            self._route.is_starting = False
+            self._update_mode.is_starting = False
         return self.state is not PollerState.STANDBY
 
     async def _remove_webhook(self) -> bool:
         """Delete any webhook, as it blocks polling. Return False if another process uses it."""
         info = await self._bot.get_webhook_info()
-        if not await self._route.needs_change(info.url):
+        if not await self._update_mode.needs_change(info.url):
             return not info.url
         await self._bot.delete_webhook()
-        self._route.record_change()
+        self._update_mode.record_change()
         _log.info("webhook_deleted")
         return True
 

@@ -19,7 +19,7 @@ from tests.bot.telegram.guessing import hold_messages
 async def count_answers(redis: Redis) -> dict[str, int]:
     """Count the timed answers by load. A bot reports its last ones when it stops."""
     processes = await read_processes(redis)
-    return {load: times.total() for load, times in processes.answer_times.items() if times}
+    return {load: times.total() for load, times in processes.reply_latency.items() if times}
 
 
 async def test_slow_response_shows_in_the_quiet_answer_time(
@@ -31,7 +31,7 @@ async def test_slow_response_shows_in_the_quiet_answer_time(
         await group.send(ana, wrong)
         await wait_for_score(group)
     processes = await read_processes(redis)
-    assert processes.answer_times[RoomLoad.QUIET].p95_ms >= 400
+    assert processes.reply_latency[RoomLoad.QUIET].p95_ms >= 400
 
 
 async def test_answer_behind_an_outage_of_telegram_is_quiet(

@@ -16,8 +16,8 @@ from telegram import Bot
 
 from bot.cli.process import serve_telegram
 from bot.errors import ProgramError
-from bot.telegram.inbound import polling, polling_turn
-from bot.telegram.inbound.route import Route, WebhookUrls
+from bot.telegram.inbound import poller_election, polling
+from bot.telegram.inbound.update_mode import UpdateMode, WebhookUrls
 from bot.telegram.inbound.webhook import Webhook
 from engine.service.core.context import Services
 from testbed.fake_telegram import Call, Chat, FakeTelegram
@@ -26,7 +26,7 @@ from tests.bot.cli.program import run
 from tests.bot.running import (
     RunBot,
     build_poller,
-    build_route,
+    build_update_mode,
     build_webhook,
     choose_public_address,
     make_settings,
@@ -38,7 +38,7 @@ from tests.testbed.fake_telegram.client import connect
 @pytest.fixture(autouse=True)
 def frequent_checks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("bot.telegram.inbound.webhook._CHECK_S", 0.05)
-    monkeypatch.setattr(polling_turn, "_WEBHOOK_CHECK_S", 0.05)
+    monkeypatch.setattr(poller_election, "_WEBHOOK_CHECK_S", 0.05)
 
 
 @pytest.fixture
@@ -47,8 +47,8 @@ async def other_program(telegram: FakeTelegram) -> AsyncIterator[Bot]:
         yield bot
 
 
-def choose_settings(route: str) -> dict[str, Any]:
-    if route == "polling":
+def choose_settings(update_mode: str) -> dict[str, Any]:
+    if update_mode == "polling":
         return {}
     return choose_public_address()
 
@@ -61,7 +61,7 @@ def read_webhook(telegram: FakeTelegram) -> str:
     return telegram.updates.webhook.url if telegram.updates.webhook else ""
 
 
-async def wait_for_route(telegram: FakeTelegram, settings: dict[str, Any]) -> None:
+async def wait_for_mode(telegram: FakeTelegram, settings: dict[str, Any]) -> None:
     def is_in_use() -> bool:
         public_url, _, _ = read_webhook(telegram).partition("/telegram")
         return bool(public_url == settings.get("public_url", ""))
@@ -76,22 +76,22 @@ async def assert_answers(group: Chat) -> None:
     await chat.wait_for("The rules")
 
 
-@pytest.mark.parametrize("newcomer_route", ["polling", "webhook"])
-@pytest.mark.parametrize("route", ["polling", "webhook"])
+@pytest.mark.parametrize("newcomer_mode", ["polling", "webhook"])
+@pytest.mark.parametrize("update_mode", ["polling", "webhook"])
 async def test_second_installation_exits_before_it_changes_anything(
     program_server: Popen[str],
     run_bot: RunBot,
     group: Chat,
     tmp_path: Path,
     *,
-    route: str,
-    newcomer_route: str,
+    update_mode: str,
+    newcomer_mode: str,
 ) -> None:
     telegram = group.telegram
     environment = build_environment(telegram) | {"CODEMOJEX_READ_GROUPS": "false"}
-    for name, value in choose_settings(newcomer_route).items():
+    for name, value in choose_settings(newcomer_mode).items():
         environment[f"CODEMOJEX_{name.upper()}"] = value
-    async with run_bot(**choose_settings(route)):
+    async with run_bot(**choose_settings(update_mode)):
         await assert_answers(group)
         await wait_until(lambda: len(telegram.descriptions) == 2, "the profile is published")
         calls_before = telegram.calls.copy()
@@ -113,7 +113,7 @@ async def test_second_poller_that_the_first_check_misses_exits_later(
         await assert_answers(group)
         newcomer = build_poller(services, other_program)
         monkeypatch.setattr(polling, "_NEWCOMER_MS", 0)  # the running bot is no newcomer
-        monkeypatch.setattr(newcomer._rival, "_is_newcomer", lambda: True)
+        monkeypatch.setattr(newcomer._conflict_detector, "_is_newcomer", lambda: True)
         with pytest.raises(ProgramError, match="another process is already polling"):
             await newcomer.run(asyncio.Event())
         await assert_answers(group)
@@ -153,38 +153,38 @@ async def test_worker_leaves_the_settings_of_a_foreign_bot_alone(
 async def test_own_webhook_is_recognized_at_any_address_after_redis_lost_its_data(
     run_bot: RunBot, redis: Redis, group: Chat
 ) -> None:
-    for route in ("webhook", "webhook", "polling"):
+    for update_mode in ("webhook", "webhook", "polling"):
         await redis.flushall()
-        async with run_bot(**choose_settings(route)):
+        async with run_bot(**choose_settings(update_mode)):
             await assert_answers(group)
 
 
 @pytest.mark.parametrize(
-    ("old_route", "new_route"),
+    ("old_mode", "new_mode"),
     [("polling", "webhook"), ("webhook", "polling"), ("webhook", "webhook")],
 )
 async def test_rolling_deploy_ends_with_the_new_route(
-    run_bot: RunBot, redis_url: str, group: Chat, old_route: str, new_route: str
+    run_bot: RunBot, redis_url: str, group: Chat, old_mode: str, new_mode: str
 ) -> None:
     telegram = group.telegram
     shared = SecretStr(redis_url)
-    new_settings = choose_settings(new_route)
+    new_settings = choose_settings(new_mode)
     async with AsyncExitStack() as new_bot:
-        async with run_bot(redis_url=shared, **choose_settings(old_route)):
+        async with run_bot(redis_url=shared, **choose_settings(old_mode)):
             await assert_answers(group)
             await new_bot.enter_async_context(run_bot(redis_url=shared, **new_settings))
-            await wait_for_route(telegram, new_settings)
+            await wait_for_mode(telegram, new_settings)
             checks = telegram.calls["getWebhookInfo", 200] + 15
             await wait_until(lambda: telegram.calls["getWebhookInfo", 200] > checks, "both checked")
-            await wait_for_route(telegram, new_settings)
+            await wait_for_mode(telegram, new_settings)
         await assert_answers(group)
 
 
-@pytest.mark.parametrize("route", ["polling", "webhook"])
+@pytest.mark.parametrize("update_mode", ["polling", "webhook"])
 async def test_running_bot_exits_if_a_foreign_webhook_appears(
-    services: Services, telegram: FakeTelegram, other_program: Bot, route: str
+    services: Services, telegram: FakeTelegram, other_program: Bot, update_mode: str
 ) -> None:
-    settings = make_settings(telegram, **choose_settings(route))
+    settings = make_settings(telegram, **choose_settings(update_mode))
     run_receiver = build_poller(services, other_program).run
     if settings.public_url:
         run_receiver = build_webhook(settings, services, other_program).run
@@ -208,15 +208,16 @@ async def test_poller_that_stands_by_for_a_webhook_forgets_its_offset(
             offsets.append(call.parameters.get("offset"))
 
     settings = make_settings(telegram, **choose_public_address())
-    webhook_route = build_route(settings, services, other_program)
+    webhook_mode = build_update_mode(settings, services, other_program)
     poller = build_poller(services, other_program)
     await group.send(group.owner, "Hello")
     async with running(poller.run):
         await telegram.updates.wait_until_acknowledged()
-        await webhook_route.renew_lease()
-        await other_program.set_webhook(webhook_route.urls.wanted)
+        await webhook_mode.renew_lease()
+        await other_program.set_webhook(webhook_mode.urls.wanted)
         await wait_until(
-            lambda: poller.turn.state is polling_turn.PollerState.STANDBY, "the poller stands by"
+            lambda: poller.election.state is poller_election.PollerState.STANDBY,
+            "the poller stands by",
         )
         telegram.on_call = record_offset
         await other_program.delete_webhook()
@@ -267,11 +268,11 @@ async def test_old_changes_of_the_route_are_forgotten(
     telegram: FakeTelegram, other_program: Bot, redis: Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     settings = make_settings(telegram, **choose_public_address())
-    route = Route(WebhookUrls(settings, "installation"), other_program, redis)
-    route.is_starting = False
-    route.record_change()
-    route.record_change()
+    update_mode = UpdateMode(WebhookUrls(settings, "installation"), other_program, redis)
+    update_mode.is_starting = False
+    update_mode.record_change()
+    update_mode.record_change()
     with pytest.raises(ProgramError, match="keeps changing the webhook"):
-        await route.needs_change("")
-    monkeypatch.setattr("bot.telegram.inbound.route._CHANGE_WINDOW_S", 0)
-    assert await route.needs_change("")
+        await update_mode.needs_change("")
+    monkeypatch.setattr("bot.telegram.inbound.update_mode._CHANGE_WINDOW_S", 0)
+    assert await update_mode.needs_change("")

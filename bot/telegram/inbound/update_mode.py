@@ -63,7 +63,7 @@ class WebhookUrls:
         return bool(url) and not url.endswith(self._suffix)
 
 
-class Route:
+class UpdateMode:
     """Decides when this process may switch Telegram to its configured mode, polling or webhook.
 
     At startup, a process overrides any mode set by the same installation. After that, it restores

@@ -1,8 +1,8 @@
 import pytest
 from telegram import Update
 
-from bot.command_parser import reduce_input
-from bot.telegram.inbound.reducer import reduce_update
+from bot.command_parser import sanitize_input
+from bot.telegram.inbound.sanitizer import sanitize_update
 
 
 @pytest.mark.parametrize(
@@ -23,8 +23,8 @@ from bot.telegram.inbound.reducer import reduce_update
 def test_only_possible_guesses_are_kept(
     text: str, in_group: str | None, in_private: str | None
 ) -> None:
-    assert reduce_input(text, "our_bot", is_private=False) == in_group
-    assert reduce_input(text, "our_bot", is_private=True) == in_private
+    assert sanitize_input(text, "our_bot", is_private=False) == in_group
+    assert sanitize_input(text, "our_bot", is_private=True) == in_private
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,7 @@ def test_only_possible_guesses_are_kept(
     ],
 )
 def test_commands_keep_only_their_options(text: str, kept: str) -> None:
-    assert reduce_input(text, "our_bot", is_private=False) == kept
+    assert sanitize_input(text, "our_bot", is_private=False) == kept
 
 
 @pytest.mark.parametrize(
@@ -61,15 +61,15 @@ def test_commands_keep_only_their_options(text: str, kept: str) -> None:
     ],
 )
 def test_command_that_mentions_only_other_bots_is_theirs(text: str, kept: str | None) -> None:
-    assert reduce_input(text, "our_bot", is_private=False) == kept
+    assert sanitize_input(text, "our_bot", is_private=False) == kept
 
 
 def test_command_keeps_neither_author_nor_text_of_the_message_that_it_replies_to() -> None:
     location = {"message_id": 1, "date": 1, "chat": {"id": -1, "type": "group"}}
     replied = location | {"text": "hi", "from": {"id": 2, "is_bot": False, "first_name": "Ben"}}
     command = location | {"text": "/me", "reply_to_message": replied}
-    reduced = reduce_update({"update_id": 1, "message": command}, "our_bot")
-    parsed = Update.de_json(reduced).to_dict()["message"]["reply_to_message"]
+    sanitized = sanitize_update({"update_id": 1, "message": command}, "our_bot")
+    parsed = Update.de_json(sanitized).to_dict()["message"]["reply_to_message"]
     assert "from" not in parsed
     assert "text" not in parsed
 
@@ -79,9 +79,9 @@ def test_ignore_keeps_only_the_id_and_name_of_the_author_that_it_replies_to() ->
     ben = {"id": 2, "is_bot": False, "first_name": "Ben"}
     replied = location | {"text": "hi", "from": ben | {"username": "ben", "language_code": "de"}}
 
-    def reduce(message: object) -> object:
+    def sanitize(message: object) -> object:
         command = location | {"text": "/ignore", "reply_to_message": message}
-        return reduce_update({"message": command}, "our_bot")["message"]["reply_to_message"]
+        return sanitize_update({"message": command}, "our_bot")["message"]["reply_to_message"]
 
-    assert reduce(replied) == location | {"from": ben}
-    assert reduce(replied | {"forum_topic_created": {"name": "Games"}}) == location
+    assert sanitize(replied) == location | {"from": ben}
+    assert sanitize(replied | {"forum_topic_created": {"name": "Games"}}) == location
