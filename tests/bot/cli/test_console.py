@@ -34,7 +34,7 @@ async def test_polling_bot_serves_the_console_and_open_streams_do_not_delay_shut
         await stream.aread()  # raises if the stream was cut off
 
 
-async def test_link_has_the_public_address_and_lasts_a_day(
+async def test_console_link_uses_public_url_and_expires_after_one_day(
     program_server: Popen[str], tmp_path: Path
 ) -> None:
     environment = {"TELEGRAM_TOKEN": SETTINGS.token, "CODEMOJEX_PUBLIC_URL": "https://a.org/game/"}
@@ -54,7 +54,7 @@ async def test_missing_public_url_error_names_the_setting(
     assert "set CODEMOJEX_LISTEN" in done.error
 
 
-async def test_revoke_ends_links_sessions_and_streams_but_not_later_links(
+async def test_revoke_invalidates_existing_links_sessions_and_streams_but_not_new_links(
     program_server: Popen[str],
     services: Services,
     redis_url: str,

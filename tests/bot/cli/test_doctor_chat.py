@@ -32,7 +32,7 @@ def check(telegram: FakeTelegram) -> Check:
     return run
 
 
-async def test_board_is_sent_edited_and_deleted_beside_a_game_that_stays_unchanged(
+async def test_chat_check_sends_edits_and_deletes_a_board_without_affecting_the_game(
     telegram: FakeTelegram,
     run_bot: RunBot,
     program_server: Popen[str],
@@ -82,7 +82,7 @@ async def test_board_is_sent_edited_and_deleted_beside_a_game_that_stays_unchang
     assert "xxx" not in refused.out + refused.error
 
 
-async def test_check_takes_no_updates_and_leaves_the_bots_settings(
+async def test_chat_check_does_not_consume_updates_or_change_bot_settings(
     telegram: FakeTelegram, check: Check, group: Chat
 ) -> None:
     calls: list[Call] = []
@@ -93,7 +93,7 @@ async def test_check_takes_no_updates_and_leaves_the_bots_settings(
     assert [call.method for call in calls] == reads + writes
 
 
-async def test_every_kind_of_chat_gets_its_board(
+async def test_chat_check_sends_a_board_in_every_chat_type(
     telegram: FakeTelegram, check: Check, ana: User
 ) -> None:
     forum = telegram.supergroup("Forum\x1b[2J", ana, is_forum=True)
@@ -118,7 +118,7 @@ async def test_every_kind_of_chat_gets_its_board(
     telegram.assert_clean()
 
 
-async def test_slow_mode_is_a_problem_until_the_bot_is_an_admin(
+async def test_slow_mode_is_reported_unless_the_bot_is_an_admin(
     telegram: FakeTelegram, check: Check, group: Chat
 ) -> None:
     group.slow_mode_s = 60
@@ -127,7 +127,7 @@ async def test_slow_mode_is_a_problem_until_the_bot_is_an_admin(
     assert "PROBLEM" not in await check(group.id)
 
 
-async def test_refusals_are_quoted_with_a_remedy(
+async def test_telegram_errors_are_shown_with_a_suggested_fix(
     telegram: FakeTelegram, check: Check, ana: User
 ) -> None:
     kicked, muted, closed = [telegram.supergroup(name, ana) for name in "ABC"]

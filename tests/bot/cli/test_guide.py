@@ -47,7 +47,7 @@ def read_commands(heading: str) -> str:
     return "".join(block for language, block in blocks if language != "text")
 
 
-async def test_guide_works_from_installation_to_rollback(tmp_path: Path) -> None:
+async def test_deployment_guide_works_from_installation_to_rollback(tmp_path: Path) -> None:
     program = tmp_path / "codemojex"
     program.mkdir()
     (program / ".venv").symlink_to(sys.prefix)

@@ -134,7 +134,7 @@ async def leave_work_in_each_state(room: Room, paused: Room) -> None:
     await paused.post("/pause")
 
 
-async def test_game_goes_on_after_the_move_with_every_row_guess_update_and_message(
+async def test_move_to_postgres_preserves_all_rows_guesses_updates_and_messages(
     codemojex: Run, tmp_path: Path, group: Chat, redis_url: str, database_url: str
 ) -> None:
     telegram = group.telegram
@@ -188,7 +188,7 @@ async def test_game_goes_on_after_the_move_with_every_row_guess_update_and_messa
 
 @pytest.mark.usefixtures("backup")
 @pytest.mark.slow
-async def test_backup_of_a_running_bot_moves_into_a_cluster_with_new_boards(
+async def test_live_backup_restores_into_a_cluster_and_reposts_boards(
     codemojex: Run, tmp_path: Path, database_url: str
 ) -> None:
     with Cluster(tmp_path / "cluster") as cluster:
@@ -198,7 +198,9 @@ async def test_backup_of_a_running_bot_moves_into_a_cluster_with_new_boards(
             assert await score_all(services) == 1
 
 
-async def test_nul_in_a_title_does_not_stop_the_move(codemojex: Run, tmp_path: Path) -> None:
+async def test_move_to_postgres_handles_nul_byte_in_chat_title(
+    codemojex: Run, tmp_path: Path
+) -> None:
     async with open_home(tmp_path / HOME) as services:
         await Room(services).post("/newgame")
         async with services.database.transaction() as sql:
@@ -215,7 +217,7 @@ def write_bad_files(backup: Path) -> None:
         newer.writestr("manifest.json", json.dumps({"version": "99.0.0"}))
 
 
-async def test_bad_file_or_setting_is_refused_before_anything_is_written(
+async def test_bad_file_or_setting_is_rejected_before_anything_is_written(
     codemojex: Run, backup: Path, redis: Redis, database_url: str
 ) -> None:
     write_bad_files(backup)
@@ -259,7 +261,7 @@ async def test_only_an_unfinished_restore_is_overwritten(
 
 
 @pytest.mark.slow
-async def test_no_bot_starts_after_a_killed_restore_and_the_same_command_finishes_it(
+async def test_interrupted_restore_blocks_startup_until_it_is_rerun(
     codemojex: Run, backup: Path, redis: Redis, redis_url: str, database_url: str
 ) -> None:
     shutil.rmtree(backup.parent / HOME)
@@ -300,14 +302,14 @@ async def test_restore_commits_nothing_if_redis_loses_keys_meanwhile(
         assert await read_installation(database) is None
 
 
-async def test_game_whose_queues_are_in_an_external_redis_is_not_saved_without_them(
+async def test_backup_fails_if_queues_are_in_an_external_redis(
     codemojex: Run, backup: Path
 ) -> None:
     shutil.rmtree(backup.parent / HOME / FOLDER)
     assert "in your own Redis" in (await codemojex("backup other.zip", **EMBEDDED)).error
 
 
-async def test_bot_does_not_start_afresh_beside_its_old_game(
+async def test_startup_on_empty_external_servers_fails_if_embedded_data_exists(
     codemojex: Run, tmp_path: Path, redis: Redis, database_url: str
 ) -> None:
     async with open_home(tmp_path / HOME):

@@ -65,7 +65,7 @@ async def test_game_runs_although_the_operator_blocked_the_bot(
 
 
 @pytest.mark.parametrize("record", ["in Redis", "on disk"])
-async def test_loop_of_failed_starts_raises_one_alert(
+async def test_crash_loop_raises_only_one_alert(
     program_server: Popen[str], telegram: FakeTelegram, redis_url: str, tmp_path: Path, record: str
 ) -> None:
     chat = telegram.private(telegram.user("Olga"))

@@ -33,7 +33,7 @@ def list_readable_by_others(folder: Path) -> list[Path]:
     return [path for path in [folder, *folder.rglob("*")] if path.lstat().st_mode & 0o077]
 
 
-async def test_no_other_user_of_the_machine_can_read_the_game(
+async def test_data_files_are_not_readable_by_other_users(
     telegram: FakeTelegram, tmp_path: Path
 ) -> None:
     """The database has the open round's code, and Valkey's files have the players' names."""
@@ -47,7 +47,7 @@ async def test_no_other_user_of_the_machine_can_read_the_game(
 
 
 @pytest.mark.slow
-async def test_files_beside_the_bots_folder_are_left_alone(
+async def test_files_outside_the_bot_data_directory_are_not_modified(
     telegram: FakeTelegram, tmp_path: Path
 ) -> None:
     """Up to 0.10.0, `codemojex play` kept its game there."""

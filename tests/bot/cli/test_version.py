@@ -30,7 +30,7 @@ async def test_short_help_works_and_shows_flags_without_a_value(
 
 
 @pytest.mark.slow
-def test_help_is_the_same_without_importing_the_commands() -> None:
+def test_lazy_loaded_help_matches_full_help() -> None:
     def print_help(program: str) -> str:
         return check_output([sys.executable, "-c", program, "--help"], text=True)
 
@@ -46,7 +46,7 @@ def test_package_runs_as_a_module(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_operators_commands_do_not_import_the_bots_libraries() -> None:
+def test_operator_commands_do_not_import_heavy_libraries() -> None:
     """Importing them would double the time that a command takes."""
     program = "import sys, bot.cli.failures, bot.cli.limits, bot.cli.rooms; print(*sys.modules)"
     modules = check_output([sys.executable, "-c", program], text=True).split()
