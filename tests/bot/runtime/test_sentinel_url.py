@@ -9,7 +9,7 @@ from engine.lanes.clients import parse_sentinel_url
 from testbed.servers.sentinel import SENTINEL_PASSWORD, run_sentinels
 
 
-def test_tls_applies_to_all_servers_and_the_database_to_the_primary() -> None:
+def test_tls_applies_to_all_servers_but_db_number_only_to_primary() -> None:
     url = parse_sentinel_url("rediss+sentinel://ana:p%40ss@one,[::1]:7/game/3?ssl_ca_certs=/ca")
     shared = {"ssl": True, "ssl_ca_certs": "/ca", "username": "ana", "password": "p@ss"}
     assert url.sentinels == [("one", 26_379), ("::1", 7)]
@@ -34,7 +34,7 @@ def test_malformed_url_is_rejected(url: str, monkeypatch: pytest.MonkeyPatch) ->
     assert "s3cret" not in str(raised.value)
 
 
-async def test_errors_name_the_wrong_part_of_the_url(tmp_path: Path) -> None:
+async def test_error_identifies_invalid_part_of_the_url(tmp_path: Path) -> None:
     async with run_sentinels(tmp_path) as servers:
         advice_by_url = {
             "redis+sentinel://127.0.0.1:1/game": "^[^<]*connecting to 127.0.0.1:1",

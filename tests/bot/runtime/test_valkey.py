@@ -72,7 +72,7 @@ async def read_keys(server: EmbeddedValkey) -> set[bytes]:
         return set(cast("list[bytes]", await client.keys()))
 
 
-async def test_acknowledged_writes_survive_a_kill_under_load(
+async def test_acknowledged_writes_survive_sigkill_under_load(
     tmp_path: Path,
 ) -> None:
     answered: set[bytes] = set()
@@ -105,7 +105,7 @@ async def test_server_exits_on_a_full_disk_and_recovers_once_space_is_freed(
     ("accident", "error"),
     [(signal.SIGKILL, "ended"), (signal.SIGSTOP, "did not answer"), (None, "lost its socket")],
 )
-async def test_unreachable_server_ends_the_program_and_a_restart_loses_nothing(
+async def test_process_exits_if_server_is_unreachable_and_restarts_without_data_loss(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, accident: signal.Signals | None, error: str
 ) -> None:
     with EmbeddedValkey(tmp_path) as server:
@@ -135,7 +135,7 @@ def test_frozen_server_does_not_block_the_exit(
     assert server.pid is None
 
 
-def test_start_on_a_full_disk_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_startup_fails_on_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(valkey, "_MIN_FREE_BYTES", sys.maxsize)
     with pytest.raises(ProgramError, match="is full; delete files outside"):
         EmbeddedValkey(tmp_path).__enter__()
@@ -158,7 +158,7 @@ async def test_server_exits_when_its_parent_is_killed(
     assert find_running_valkey(tmp_path) is None
 
 
-def test_directory_has_one_owner(
+def test_data_directory_cannot_be_used_by_two_servers(
     tmp_path: Path, owner: subprocess.Popen[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert owner.stdout is not None
@@ -178,7 +178,7 @@ def test_startup_failure_is_reported_in_one_line(tmp_path: Path) -> None:
         pass  # neither left the directory locked
 
 
-async def test_guard_stops_the_server_where_the_kernel_cannot(tmp_path: Path) -> None:
+async def test_guard_process_stops_the_server_when_stdin_closes(tmp_path: Path) -> None:
     command = ["/bin/sh", "-c", f"echo $$ > {tmp_path}/pid; exec sleep 60"]
     guard = [sys.executable, valkey_guard.__file__, "stdin", "0", *command]
     with subprocess.Popen(guard, stdin=subprocess.PIPE) as process:  # noqa: ASYNC220 - starts at once

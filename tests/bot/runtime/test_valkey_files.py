@@ -69,7 +69,9 @@ def start_and_read_keys(data_dir: Path) -> set[bytes]:
         (MANIFEST, lambda content: content.splitlines(keepends=True)[0]),
     ],
 )
-def test_repair_keeps_every_write_and_a_copy(data_dir: Path, name: str, damage: Damage) -> None:
+def test_repair_preserves_all_writes_and_backs_up_corrupt_files(
+    data_dir: Path, name: str, damage: Damage
+) -> None:
     apply(damage, data_dir / FOLDER / name)
     damaged = read_files(data_dir / FOLDER)
     with capture_logs() as logs:
@@ -95,7 +97,7 @@ def test_repair_keeps_every_write_and_a_copy(data_dir: Path, name: str, damage: 
     ],
 )
 @pytest.mark.slow
-def test_advice_for_other_damage_works_and_says_what_is_lost(
+def test_suggested_repair_command_works_and_warns_about_data_loss(
     data_dir: Path, name: str, damage: Damage, kept: set[bytes]
 ) -> None:
     apply(damage, data_dir / FOLDER / name)
@@ -108,7 +110,7 @@ def test_advice_for_other_damage_works_and_says_what_is_lost(
     assert start_and_read_keys(data_dir) == kept
 
 
-def test_zeros_after_a_power_cut_during_a_rewrite_are_trimmed(data_dir: Path) -> None:
+def test_trailing_zeros_are_trimmed_after_power_loss_during_aof_rewrite(data_dir: Path) -> None:
     """A rewrite begins a second incremental file. The numbers must not be compared as text."""
     folder = data_dir / FOLDER
     older = (folder / INCREMENT).rename(folder / "appendonly.aof.9.incr.aof")
@@ -122,7 +124,7 @@ def test_zeros_after_a_power_cut_during_a_rewrite_are_trimmed(data_dir: Path) ->
     assert start_and_read_keys(data_dir) == ALL_KEYS | {b"fourth"}
 
 
-def test_manifest_that_is_lost_during_a_rewrite_is_not_guessed(data_dir: Path) -> None:
+def test_startup_fails_if_manifest_is_lost_during_aof_rewrite(data_dir: Path) -> None:
     (data_dir / FOLDER / "appendonly.aof.2.incr.aof").touch()
     (data_dir / FOLDER / MANIFEST).unlink()
     with pytest.raises(ProgramError, match="discards all"):
@@ -130,14 +132,16 @@ def test_manifest_that_is_lost_during_a_rewrite_is_not_guessed(data_dir: Path) -
 
 
 @pytest.mark.parametrize("signature", [b"REDIS9999", b"VALKEY999"])
-def test_files_of_a_newer_server_are_not_called_damaged(data_dir: Path, signature: bytes) -> None:
+def test_files_from_newer_server_version_are_not_reported_as_corrupt(
+    data_dir: Path, signature: bytes
+) -> None:
     apply(lambda content: signature + content[9:], data_dir / FOLDER / BASE)
     with pytest.raises(ProgramError, match="did not start"):
         start_and_read_keys(data_dir)
 
 
 @pytest.mark.parametrize("content", [b"", ZEROS])
-def test_small_files_that_a_power_cut_leaves_do_no_harm(
+def test_server_starts_despite_small_files_left_by_power_loss(
     data_dir: Path, monkeypatch: pytest.MonkeyPatch, content: bytes
 ) -> None:
     monkeypatch.setenv("PATH", str(provide_server().parent))
