@@ -17,7 +17,7 @@ from tests.bot.telegram.links import open_from
 
 
 @pytest.mark.usefixtures("quick_deletions")
-async def test_member_solves_the_code_alone_and_the_group_sees_no_spoiler(
+async def test_member_solves_daily_puzzle_privately_without_spoiling_it_for_group(
     telegram: FakeTelegram, bot: Settings, redis: Redis, group: Chat, ben: User
 ) -> None:
     ana = group.owner
@@ -52,7 +52,7 @@ async def test_member_solves_the_code_alone_and_the_group_sees_no_spoiler(
     telegram.assert_clean()
 
 
-async def test_stranger_who_presses_in_a_public_group_does_not_count_there(
+async def test_non_member_result_does_not_count_in_public_group(
     telegram: FakeTelegram, bot: Settings, redis: Redis, group: Chat, ben: User
 ) -> None:
     ana = group.owner
@@ -70,7 +70,7 @@ async def test_stranger_who_presses_in_a_public_group_does_not_count_there(
     assert "Ben" not in (await group.wait_for("a new code every day", 2)).text
 
 
-async def test_result_says_utc_and_offers_the_time_zone_until_one_is_known(
+async def test_daily_result_mentions_utc_and_prompts_for_time_zone_if_unset(
     telegram: FakeTelegram, bot: Settings, group: Chat, ben: User
 ) -> None:
     private = telegram.private(ben)
@@ -88,7 +88,7 @@ async def test_result_says_utc_and_offers_the_time_zone_until_one_is_known(
     assert "🕒 Time zone" not in result.labels
 
 
-async def test_loser_sees_the_code_and_can_check_its_seal_after_it_closes(
+async def test_losing_player_sees_code_and_can_verify_it_after_puzzle_closes(
     telegram: FakeTelegram, bot: Settings, ben: User
 ) -> None:
     private = telegram.private(ben)

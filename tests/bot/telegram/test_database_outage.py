@@ -14,7 +14,7 @@ from tests.support.databases import on_postgres
 
 
 @on_postgres
-async def test_guess_is_answered_although_a_silent_connection_locks_its_round(
+async def test_guess_gets_a_reply_even_if_a_dead_connection_holds_the_round_lock(
     run_bot: RunBot, postgres: PostgresServer, migrated_database_url: str, group: Chat, ana: User
 ) -> None:
     name = make_url(migrated_database_url).database

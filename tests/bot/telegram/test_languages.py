@@ -49,7 +49,7 @@ async def test_group_uses_the_admin_language_and_toasts_use_the_player_language(
 
 
 @pytest.mark.usefixtures("bot")
-async def test_player_chooses_a_language_for_toasts_everywhere(
+async def test_player_language_setting_applies_to_toasts_in_all_chats(
     telegram: FakeTelegram, group: Chat
 ) -> None:
     ana = telegram.user("Ana", language_code="pt")
@@ -84,7 +84,7 @@ async def test_update_without_a_language_gets_the_last_known_one(
         assert await read_toast(group, without_language, "Guess") == "Сначала выбери 4 эмодзи"
 
 
-async def test_taps_follow_a_change_of_language_at_once(
+async def test_language_change_applies_to_button_presses_immediately(
     telegram: FakeTelegram, bot: Settings, group: Chat, ana: User
 ) -> None:
     await start_round(bot, group, ana)

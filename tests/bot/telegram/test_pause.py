@@ -14,7 +14,7 @@ from tests.bot.telegram.guessing import choose, open_menu
 pytestmark = pytest.mark.usefixtures("large_burst", "no_chat_limits")
 
 
-async def test_paused_title_has_no_time_and_the_keys_return_at_the_end_of_the_chat(
+async def test_paused_board_hides_deadline_and_is_reposted_with_buttons_on_resume(
     run_bot: RunBot, group: Chat, ana: User
 ) -> None:
     async with run_bot() as bot:
@@ -32,7 +32,7 @@ async def test_paused_title_has_no_time_and_the_keys_return_at_the_end_of_the_ch
 @pytest.mark.parametrize(
     ("command", "end"), [("/pause", "until an admin"), ("/pause 2h", r"until \d+:\d\d, or until")]
 )
-async def test_reveal_and_its_button_say_that_the_pause_goes_on(
+async def test_round_over_message_and_button_mention_ongoing_pause(
     run_bot: RunBot, group: Chat, ana: User, command: str, end: str
 ) -> None:
     async with run_bot() as bot:
@@ -68,7 +68,7 @@ async def test_private_chat_never_mentions_an_admin(
 
 
 @pytest.mark.usefixtures("bot")
-async def test_menu_of_a_forum_confirms_which_topics_it_paused(
+async def test_forum_menu_confirms_which_topics_were_paused(
     telegram: FakeTelegram, ana: User
 ) -> None:
     menu = await open_menu(telegram.supergroup("Forum", ana, is_forum=True), ana)
@@ -78,7 +78,7 @@ async def test_menu_of_a_forum_confirms_which_topics_it_paused(
 
 @pytest.mark.usefixtures("quick_deletions")
 @pytest.mark.parametrize("way", ["command", "menu"])
-async def test_notices_are_deleted_only_while_a_board_shows_the_pause(
+async def test_pause_notices_are_deleted_only_if_board_shows_the_pause(
     bot: Settings, group: Chat, ana: User, monkeypatch: pytest.MonkeyPatch, way: str
 ) -> None:
     monkeypatch.setattr("bot.telegram.outbound.deletions._NOTICE_MS", 0)

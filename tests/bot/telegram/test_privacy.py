@@ -72,7 +72,7 @@ async def test_deleted_player_leaves_no_trace_in_sql_or_redis(
         await group.wait_for("🥇 \u2068👤")
 
 
-async def test_reading_groups_can_be_switched_off_later(
+async def test_disabling_read_groups_setting_restores_privacy_mode(
     telegram: FakeTelegram, run_bot: RunBot
 ) -> None:
     async with run_bot():

@@ -22,7 +22,7 @@ async def count_answers(redis: Redis) -> dict[str, int]:
     return {load: times.total() for load, times in processes.reply_latency.items() if times}
 
 
-async def test_slow_response_shows_in_the_quiet_answer_time(
+async def test_slow_api_response_is_included_in_quiet_room_reply_latency(
     telegram: FakeTelegram, run_bot: RunBot, redis: Redis, group: Chat, ana: User
 ) -> None:
     async with run_bot() as bot:
@@ -34,7 +34,7 @@ async def test_slow_response_shows_in_the_quiet_answer_time(
     assert processes.reply_latency[RoomLoad.QUIET].p95_ms >= 400
 
 
-async def test_answer_behind_an_outage_of_telegram_is_quiet(
+async def test_reply_delayed_by_telegram_outage_is_labeled_quiet(
     telegram: FakeTelegram, run_bot: RunBot, redis: Redis, group: Chat, ana: User
 ) -> None:
     async with run_bot() as bot:
@@ -45,7 +45,7 @@ async def test_answer_behind_an_outage_of_telegram_is_quiet(
     assert await count_answers(redis) == {"quiet": 1}
 
 
-async def test_answer_behind_the_limit_of_a_private_chat_is_backlogged(
+async def test_reply_delayed_by_private_chat_rate_limit_is_labeled_backlogged(
     telegram: FakeTelegram, run_bot: RunBot, redis: Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     limit = rate_limiter._PRIVATE_LIMIT._replace(window_ms=600_000)
@@ -61,7 +61,7 @@ async def test_answer_behind_the_limit_of_a_private_chat_is_backlogged(
     assert list(await count_answers(redis)) == ["backlogged"]
 
 
-async def test_answer_is_backlogged_during_a_429_and_quiet_after_it(
+async def test_reply_is_labeled_backlogged_only_while_chat_is_rate_limited(
     telegram: FakeTelegram, run_bot: RunBot, redis: Redis, group: Chat, ana: User
 ) -> None:
     async with run_bot(calls_per_second=0) as bot:
@@ -75,7 +75,7 @@ async def test_answer_is_backlogged_during_a_429_and_quiet_after_it(
 
 
 @pytest.mark.usefixtures("stopped_clock")
-async def test_answers_are_quiet_while_telegram_refuses_all_chats(
+async def test_replies_are_labeled_quiet_when_telegram_rate_limits_all_chats(
     telegram: FakeTelegram, run_bot: RunBot, redis: Redis, ana: User
 ) -> None:
     groups = [telegram.supergroup("Room", ana) for _ in range(24)]
@@ -92,7 +92,7 @@ async def test_answers_are_quiet_while_telegram_refuses_all_chats(
     assert await count_answers(redis) == {"backlogged": 19, "quiet": 5}, "19 may be in slow mode"
 
 
-async def test_guess_in_a_chat_that_another_process_holds_is_backlogged(
+async def test_reply_is_labeled_backlogged_if_another_process_put_the_chat_on_hold(
     telegram: FakeTelegram, run_bot: RunBot, redis: Redis, group: Chat, ana: User
 ) -> None:
     async with run_bot(calls_per_second=0) as bot:
@@ -107,7 +107,7 @@ async def test_guess_in_a_chat_that_another_process_holds_is_backlogged(
     assert await count_answers(redis) == {"backlogged": 1}
 
 
-async def test_answers_to_a_backlog_of_guesses_are_backlogged(
+async def test_replies_to_a_guess_backlog_are_labeled_backlogged(
     telegram: FakeTelegram, run_bot: RunBot, redis: Redis, services: Services, group: Chat
 ) -> None:
     room = Room(services, group.id)
@@ -121,7 +121,7 @@ async def test_answers_to_a_backlog_of_guesses_are_backlogged(
     assert await count_answers(redis) == {"backlogged": 50}
 
 
-async def test_winning_guess_is_timed_but_not_the_answers_that_its_reveal_drops(
+async def test_latency_is_recorded_for_winning_guess_but_not_for_dropped_replies(
     run_bot: RunBot, redis: Redis, group: Chat, ana: User
 ) -> None:
     async with run_bot(calls_per_second=0) as bot:
@@ -133,7 +133,7 @@ async def test_winning_guess_is_timed_but_not_the_answers_that_its_reveal_drops(
     assert await count_answers(redis) == {"quiet": 1}
 
 
-async def test_answer_to_a_tapped_guess_is_not_timed(
+async def test_reply_latency_is_not_recorded_for_button_guesses(
     run_bot: RunBot, redis: Redis, group: Chat, ana: User
 ) -> None:
     async with run_bot() as bot:
@@ -144,7 +144,7 @@ async def test_answer_to_a_tapped_guess_is_not_timed(
     assert await count_answers(redis) == {}
 
 
-async def test_unconfirmed_answer_is_not_timed(
+async def test_latency_is_not_recorded_for_unconfirmed_reply(
     telegram: FakeTelegram, run_bot: RunBot, redis: Redis, group: Chat, ana: User
 ) -> None:
     async with run_bot() as bot:

@@ -48,7 +48,7 @@ async def send_late(services: Services, bot: Settings, chat: Chat, *contents: Me
             work.send(room, content)
 
 
-async def test_lost_first_board_and_lost_reveal_are_sent_again(
+async def test_first_board_and_round_over_message_are_resent_if_lost(
     bot: Settings, group: Chat, ana: User
 ) -> None:
     lose_sends(group, 1)
@@ -59,7 +59,7 @@ async def test_lost_first_board_and_lost_reveal_are_sent_again(
     group.telegram.assert_clean()
 
 
-async def test_lost_result_of_the_daily_is_sent_again(
+async def test_daily_puzzle_result_is_resent_if_lost(
     telegram: FakeTelegram, bot: Settings, ana: User
 ) -> None:
     private = telegram.private(ana)
@@ -71,7 +71,7 @@ async def test_lost_result_of_the_daily_is_sent_again(
     await private.wait_for("with your first guess!")
 
 
-async def test_unconfirmed_reveal_is_sent_seven_times_over_five_minutes(
+async def test_unconfirmed_round_over_message_is_sent_seven_times_in_five_minutes(
     services: Services, bot: Settings, group: Chat, ana: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stretched_ms = [_STRETCH * delay_ms for delay_ms in delivery._RESEND_DELAYS_MS]
@@ -90,7 +90,7 @@ async def test_unconfirmed_reveal_is_sent_seven_times_over_five_minutes(
     assert skipped_ms / _STRETCH > 300_000
 
 
-async def test_lost_score_in_a_private_chat_is_sent_again(
+async def test_lost_score_in_a_private_chat_is_resent(
     telegram: FakeTelegram, bot: Settings, ana: User
 ) -> None:
     private = telegram.private(ana)
@@ -106,7 +106,7 @@ async def test_lost_score_in_a_private_chat_is_sent_again(
     await wait_until(is_answered, "the score has its own message")
 
 
-async def test_lost_score_of_an_ended_round_is_dropped_in_a_group(
+async def test_lost_score_message_is_not_resent_to_group_after_round_ends(
     services: Services, bot: Settings, group: Chat, ana: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(delivery, "_RESEND_DELAYS_MS", [600_000])
@@ -127,7 +127,7 @@ async def test_lost_score_of_an_ended_round_is_dropped_in_a_group(
     assert not any(wrong in sent.text for sent in group.sent[2:])
 
 
-async def test_slow_response_to_a_board_causes_no_second_one(
+async def test_slow_api_response_does_not_duplicate_the_board(
     services: Services, bot: Settings, group: Chat, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _, wrong = await start_round(bot, group, group.owner)
@@ -140,7 +140,7 @@ async def test_slow_response_to_a_board_causes_no_second_one(
     assert [sent.is_edit for sent in group.sent] == [False, True, False]
 
 
-async def test_later_messages_neither_wait_for_a_resend_nor_hasten_it(
+async def test_scheduled_resend_is_independent_of_later_messages(
     services: Services, bot: Settings, group: Chat, ana: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(delivery, "_RESEND_DELAYS_MS", [600_000])
@@ -154,7 +154,7 @@ async def test_later_messages_neither_wait_for_a_resend_nor_hasten_it(
     await group.wait_for("cracked it")
 
 
-async def test_press_removes_a_spare_board_after_its_round_but_a_forged_press_removes_none(
+async def test_duplicate_board_of_ended_round_is_deleted_only_by_genuine_press(
     bot: Settings, redis: Redis, group: Chat, ana: User
 ) -> None:
     right, _ = await start_round(bot, group, ana)
@@ -173,7 +173,7 @@ async def test_press_removes_a_spare_board_after_its_round_but_a_forged_press_re
     await wait_until(lambda: not live_boards(group), "both boards are deleted")
 
 
-async def test_late_messages_leave_the_next_round_its_board_and_its_answers(
+async def test_delayed_messages_do_not_affect_board_or_replies_of_next_round(
     services: Services, bot: Settings, redis: Redis, group: Chat, ben: User
 ) -> None:
     ana = group.owner
@@ -192,7 +192,7 @@ async def test_late_messages_leave_the_next_round_its_board_and_its_answers(
     assert not any("counting the last guesses" in sent.text for sent in group.sent)
 
 
-async def test_reveal_drops_earlier_scores_but_not_the_answer_to_a_late_guess(
+async def test_round_end_drops_unsent_scores_but_keeps_reply_to_late_guess(
     services: Services, bot: Settings, redis: Redis, group: Chat, ana: User
 ) -> None:
     await start_round(bot, group, ana)
@@ -209,7 +209,7 @@ async def test_reveal_drops_earlier_scores_but_not_the_answer_to_a_late_guess(
     assert not any("Mira" in sent.text for sent in group.sent)
 
 
-async def test_late_reveal_does_not_delete_the_next_board(
+async def test_delayed_round_over_message_does_not_delete_next_board(
     services: Services, bot: Settings, redis: Redis, group: Chat, ana: User
 ) -> None:
     await start_round(bot, group, ana)
@@ -230,7 +230,7 @@ async def test_late_reveal_does_not_delete_the_next_board(
 
 
 @pytest.mark.usefixtures("bot")
-async def test_late_reveal_appears_under_the_post_of_its_own_round(
+async def test_delayed_round_over_message_is_posted_in_its_original_thread(
     redis: Redis, group: Chat, ana: User
 ) -> None:
     post, next_post = [await group.send(AUTO_FORWARD, "News") for _ in range(2)]
@@ -245,7 +245,7 @@ async def test_late_reveal_appears_under_the_post_of_its_own_round(
     assert under_post in group.list_comments(post)
 
 
-async def test_guess_at_the_daily_stays_off_the_next_board(
+async def test_daily_puzzle_guess_is_not_shown_on_next_round_board(
     telegram: FakeTelegram, bot: Settings, redis: Redis, ana: User
 ) -> None:
     private = telegram.private(ana)

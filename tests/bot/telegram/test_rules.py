@@ -265,7 +265,7 @@ async def scene(
 
 @pytest.mark.parametrize("rule", list_cases())
 @pytest.mark.usefixtures("no_chat_limits")
-async def test_rule_holds_on_every_path(
+async def test_chat_rule_is_enforced_for_every_input_method(
     scene: Scene, rule: Rule, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("bot.telegram.client.members._TIMEOUT_S", 600)  # or a mute goes unnoticed

@@ -10,7 +10,7 @@ from testbed.waiting import wait_until
 from tests.bot.running import RunBot
 
 
-async def test_guesses_can_be_typed_in_groups_without_a_visit_to_botfather(
+async def test_typed_guesses_work_in_groups_without_botfather_setup(
     telegram: FakeTelegram, run_bot: RunBot, group: Chat, ana: User
 ) -> None:
     telegram.reads_all = False
@@ -44,7 +44,7 @@ async def test_older_server_causes_no_warning_if_privacy_mode_is_already_off(
     assert not telegram.calls["setMySettings", 404]
 
 
-async def test_profile_and_leaderboard_are_answered_in_the_chat(
+async def test_profile_and_leaderboard_are_posted_in_the_chat(
     telegram: FakeTelegram, run_bot: RunBot, group: Chat, ana: User
 ) -> None:
     answers = {

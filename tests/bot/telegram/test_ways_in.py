@@ -14,7 +14,7 @@ ADD_TO_GROUP = "/start@codemojex_bot play"
 
 
 @pytest.mark.usefixtures("bot")
-async def test_add_to_a_group_welcomes_it_unless_that_just_happened(
+async def test_add_to_group_link_sends_welcome_unless_recently_sent(
     telegram: FakeTelegram, redis: Redis, group: Chat, ana: User
 ) -> None:
     await group.set_status(telegram.bot, "member")
@@ -27,7 +27,7 @@ async def test_add_to_a_group_welcomes_it_unless_that_just_happened(
     assert "▶ Play" in (await group.wait_for("Welcome", 2)).labels
 
 
-async def test_link_that_arrives_before_the_membership_gets_the_same_welcome(
+async def test_start_link_received_before_membership_update_gets_same_welcome(
     telegram: FakeTelegram, run_bot: RunBot, group: Chat
 ) -> None:
     telegram.reads_all = False
@@ -54,7 +54,7 @@ async def test_round_opens_in_the_comments_after_a_reply_to_a_comment(
 
 
 @pytest.mark.usefixtures("bot")
-async def test_game_does_not_stay_in_an_ordinary_chain_of_replies(
+async def test_game_is_not_bound_to_an_ordinary_reply_thread(
     group: Chat, ana: User, ben: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("bot.telegram.outbound.plan._MOVE_MS", 600_000)  # the board stays
@@ -69,7 +69,7 @@ async def test_game_does_not_stay_in_an_ordinary_chain_of_replies(
 
 
 @pytest.mark.usefixtures("large_burst", "bot")
-async def test_button_of_an_old_reveal_opens_the_round_where_it_was_pressed(
+async def test_old_next_round_button_starts_round_in_the_thread_where_pressed(
     group: Chat, ana: User
 ) -> None:
     post = await group.send(AUTO_FORWARD, "News")
@@ -87,7 +87,7 @@ async def test_button_of_an_old_reveal_opens_the_round_where_it_was_pressed(
 
 
 @pytest.mark.usefixtures("large_burst", "bot")
-async def test_asking_for_a_round_under_another_post_gets_a_link_to_it(
+async def test_newgame_under_another_channel_post_links_to_running_round(
     group: Chat, ana: User
 ) -> None:
     post, other_post = [await group.send(AUTO_FORWARD, "News") for _ in range(2)]
@@ -102,7 +102,7 @@ async def test_asking_for_a_round_under_another_post_gets_a_link_to_it(
 
 
 @pytest.mark.usefixtures("large_burst", "bot")
-async def test_links_that_wait_together_each_appear_under_their_own_post(
+async def test_queued_links_are_each_posted_under_their_own_channel_post(
     redis: Redis, group: Chat, ana: User
 ) -> None:
     post, *other_posts = [await group.send(AUTO_FORWARD, "News") for _ in range(3)]
@@ -116,9 +116,7 @@ async def test_links_that_wait_together_each_appear_under_their_own_post(
 
 
 @pytest.mark.usefixtures("bot")
-async def test_group_is_offered_no_button_for_a_board_that_may_be_too_young_to_move(
-    group: Chat, ana: User
-) -> None:
+async def test_invalid_guess_reply_in_group_has_no_board_button(group: Chat, ana: User) -> None:
     await group.send(ana, "/newgame")
     await group.wait_for("Round 1")
     await group.send(ana, "/g hello")
@@ -126,7 +124,7 @@ async def test_group_is_offered_no_button_for_a_board_that_may_be_too_young_to_m
 
 
 @pytest.mark.usefixtures("bot")
-async def test_button_from_before_a_migration_says_that_it_no_longer_works(
+async def test_button_from_before_migration_is_reported_as_expired(
     telegram: FakeTelegram, redis: Redis, ana: User
 ) -> None:
     small = telegram.group("Small", ana)

@@ -26,7 +26,7 @@ ROOM_ID = RoomId(f"{ROOM}0KHTOWnGLuC")
         (Choice(Setting.ZONE, "Asia/Kolkata"), "c:zone:Asia/Kolkata"),
     ],
 )
-def test_round_trip(action: callback_data.Action, data: str) -> None:
+def test_callback_data_round_trip(action: callback_data.Action, data: str) -> None:
     assert callback_data.encode(action) == data
     assert callback_data.decode(data) == action
 

@@ -21,7 +21,7 @@ _ROOM = RoomId("ROM00000000001")
     ("size", "widths"),
     [("easy", [4, 4]), ("daily-5", [5, 5]), ("normal", [6, 6]), ("classic", [6, 5, 5])],
 )
-def test_keys_are_spread_evenly_with_at_most_six_in_a_row(size: str, widths: list[int]) -> None:
+def test_buttons_are_spread_evenly_with_at_most_six_per_row(size: str, widths: list[int]) -> None:
     board = build_empty_board(ALL_SIZES[size])
     keyboard = build_board_keyboard(Renderer(), _ROOM, board, "https://a")
     assert keyboard is not None
@@ -31,7 +31,7 @@ def test_keys_are_spread_evenly_with_at_most_six_in_a_row(size: str, widths: lis
     assert [tool.text for tool in tools] == ["⌫", "Guess", "Mine", "Rules", "App"]
 
 
-def test_keys_have_a_sign_for_what_is_known_and_no_colour_of_a_mark() -> None:
+def test_emoji_buttons_show_whether_emoji_is_ruled_out_or_in_the_code() -> None:
     board = replace(build_empty_board(ALL_SIZES["easy"]), ruled_out=("🍎",), in_code=("🍐",))
     keyboard = build_board_keyboard(Renderer(), _ROOM, board, None)
     assert keyboard is not None
@@ -44,7 +44,7 @@ def test_keys_have_a_sign_for_what_is_known_and_no_colour_of_a_mark() -> None:
 
 
 @pytest.mark.usefixtures("bot")
-async def test_merged_answers_keep_all_their_buttons(
+async def test_merged_replies_keep_all_their_buttons(
     telegram: FakeTelegram, redis: Redis, ana: User
 ) -> None:
     private = telegram.private(ana)
@@ -57,7 +57,7 @@ async def test_merged_answers_keep_all_their_buttons(
     assert private.sent[-1].message.labels == ["Delete my data", "▶ Play", "The rules"]
 
 
-async def test_groups_reveal_has_one_row_so_that_late_taps_on_keys_hit_nothing(
+async def test_round_over_message_in_group_has_one_button_row(
     bot: Settings, group: Chat, ana: User
 ) -> None:
     right, _ = await start_round(bot, group, ana)
@@ -65,7 +65,7 @@ async def test_groups_reveal_has_one_row_so_that_late_taps_on_keys_hit_nothing(
     assert len((await group.wait_for("cracked it")).keyboard) == 1
 
 
-async def test_welcome_daily_and_private_reveal_offer_to_add_the_bot_to_a_group(
+async def test_add_to_group_button_appears_on_welcome_and_private_results(
     telegram: FakeTelegram, bot: Settings, ana: User
 ) -> None:
     private = telegram.private(ana)

@@ -27,7 +27,7 @@ async def is_cut_off_by_failed_call(settings: Settings, text: str = "Round 1") -
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has TCP_USER_TIMEOUT")
-async def test_dead_connection_opens_the_breaker(
+async def test_dead_connection_opens_the_circuit_breaker(
     telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Loopback loses no packets, but the kernel also gives up on a peer whose buffer stays full."""
@@ -40,7 +40,7 @@ async def test_dead_connection_opens_the_breaker(
 
 
 @pytest.mark.parametrize(("probe_after_s", "is_cut_off"), [(0, True), (600, False)])
-async def test_failure_to_connect_opens_the_breaker_only_after_a_silence(
+async def test_connect_failure_opens_circuit_breaker_only_without_recent_responses(
     telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch, probe_after_s: int, *, is_cut_off: bool
 ) -> None:
     monkeypatch.setattr("bot.telegram.client.reachability._PROBE_AFTER_S", probe_after_s)
@@ -56,7 +56,7 @@ async def test_failure_to_connect_opens_the_breaker_only_after_a_silence(
     [Fault(delay_ms=600_000), Fault(drops=True), Fault(status=502, body=b"<h1>Bad Gateway</h1>")],
     ids=["timeout", "reset", "502"],
 )
-async def test_failed_call_on_a_working_line_leaves_the_breaker_closed(
+async def test_failed_call_on_healthy_connection_keeps_circuit_breaker_closed(
     telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch, fault: Fault
 ) -> None:
     monkeypatch.setattr(api, "_TIMEOUT_S", 0.5)

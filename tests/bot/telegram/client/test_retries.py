@@ -19,7 +19,9 @@ from bot.telegram.client.retries import retry_telegram
         (RetryAfter(45), 45),
     ],
 )
-async def test_only_a_refusal_gets_a_long_backoff(error: TelegramError, longest_s: int) -> None:
+async def test_long_backoff_is_used_only_when_telegram_rejects_the_request(
+    error: TelegramError, longest_s: int
+) -> None:
     waits_s: list[float] = []
 
     async def record_wait(wait_s: float) -> None:

@@ -71,7 +71,7 @@ async def deliver_to_new_bot(services: Services, chat: Chat, updates: Sequence[J
 
 
 @pytest.mark.parametrize("command", ["/pause", "press c:pause:on"])
-async def test_only_an_admins_pause_overtakes_a_chat_that_does_not_move(
+async def test_pause_bypasses_chat_backlog_only_when_sent_by_an_admin(
     services: Services, inbox: Inbox, playing: Room, group: Chat, ben: User, *, command: str
 ) -> None:
     await stop_backlog(services, group)
@@ -86,7 +86,7 @@ async def test_only_an_admins_pause_overtakes_a_chat_that_does_not_move(
     assert group.telegram.calls["getChatAdministrators", 200] == 1
 
 
-async def test_admins_other_commands_overtake_a_chat_that_does_not_move(
+async def test_other_admin_commands_bypass_chat_backlog(
     services: Services, inbox: Inbox, playing: Room, group: Chat
 ) -> None:
     await playing.post("/pause")
@@ -97,7 +97,7 @@ async def test_admins_other_commands_overtake_a_chat_that_does_not_move(
     assert await services.updates.count_jobs() == 0
 
 
-async def test_admins_pause_passes_a_full_chat_whose_members_flood_it_with_pause(
+async def test_admin_can_pause_while_members_flood_the_queue_with_pause_commands(
     services: Services, inbox: Inbox, playing: Room, group: Chat
 ) -> None:
     """Nobody's rights are known yet, so the whole flood goes to the urgent group."""
@@ -111,7 +111,7 @@ async def test_admins_pause_passes_a_full_chat_whose_members_flood_it_with_pause
     assert read_counter(services, "rejections", bound="inbox_full") == len(flood) - CHAT_CAP
 
 
-async def test_known_members_commands_cost_one_lookup_a_poll_and_are_not_urgent(
+async def test_non_admin_commands_need_one_lookup_per_poll_and_are_not_prioritized(
     services: Services, redis: Redis, inbox: Inbox, group: Chat
 ) -> None:
     await stop_backlog(services, group)
@@ -126,7 +126,7 @@ async def test_known_members_commands_cost_one_lookup_a_poll_and_are_not_urgent(
     assert (await services.updates.of(chat_group).inspector.depth(chat_group)).waiting == 101
 
 
-async def test_new_admin_is_urgent_although_an_old_list_names_a_member(
+async def test_new_admin_is_prioritized_despite_stale_admin_cache(
     services: Services,
     inbox: Inbox,
     playing: Room,
@@ -167,7 +167,7 @@ async def test_commands_of_several_admins_keep_their_order(
         (("press /resume", "/pause"), True),
     ],
 )
-async def test_refused_command_has_no_effect_when_it_runs_again(
+async def test_rejected_command_has_no_effect_when_redelivered(
     services: Services, playing: Room, group: Chat, commands: Sequence[str], *, ends_paused: bool
 ) -> None:
     for _ in range(OUTBOX_CAP // 2):  # refusals are no longer answered
@@ -179,7 +179,7 @@ async def test_refused_command_has_no_effect_when_it_runs_again(
         assert await is_paused(playing) is ends_paused
 
 
-async def test_pause_that_was_left_to_a_music_bot_has_no_effect_when_it_runs_again(
+async def test_ignored_pause_command_has_no_effect_when_redelivered(
     services: Services, group: Chat
 ) -> None:
     room = Room(services, group.id)
@@ -200,7 +200,7 @@ async def test_commands_run_in_order_after_one_failed_lookup(
     assert await list_changes(playing) == ["paused", "resumed"]
 
 
-async def test_pause_that_could_not_be_verified_never_follows_a_later_resume(
+async def test_unverified_pause_is_never_applied_after_a_later_resume(
     services: Services, playing: Room, group: Chat
 ) -> None:
     group.telegram.faults.append(Fault("getChatAdministrators", retry_after_s=30))
@@ -212,7 +212,7 @@ async def test_pause_that_could_not_be_verified_never_follows_a_later_resume(
     assert not await is_paused(playing)
 
 
-async def test_admins_pause_waits_for_a_slow_first_list(
+async def test_pause_waits_for_slow_initial_admin_lookup(
     services: Services, playing: Room, group: Chat, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("bot.telegram.client.admins.HANDLER_TIMEOUT_S", 0)
@@ -223,7 +223,7 @@ async def test_admins_pause_waits_for_a_slow_first_list(
 
 @pytest.mark.usefixtures("no_api_timeout")
 @pytest.mark.parametrize("slow", ["/pause", "/endgame", "/newgame 600", "press /today"])
-async def test_taps_do_not_wait_for_a_lookup_that_hangs(
+async def test_button_presses_are_not_blocked_by_hanging_admin_lookup(
     inbox: Inbox,
     playing: Room,
     group: Chat,
@@ -245,7 +245,7 @@ async def test_taps_do_not_wait_for_a_lookup_that_hangs(
 
 
 @pytest.mark.usefixtures("no_api_timeout")
-async def test_admin_of_an_older_list_pauses_while_a_lookup_hangs(
+async def test_cached_admin_can_pause_while_admin_lookup_hangs(
     services: Services, inbox: Inbox, playing: Room, group: Chat, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("bot.telegram.client.admins._FRESH_S", 0)

@@ -65,7 +65,7 @@ async def test_commands_that_wait_for_a_slot_survive_a_shutdown(
     assert await count_boards() == 10
 
 
-async def test_departure_of_a_member_does_not_wait_for_group_commands(
+async def test_member_left_update_is_not_blocked_by_group_commands(
     services: Services, inbox: Inbox, group: Chat
 ) -> None:
     (update,) = entry.build_updates(group, group.owner, "/me")

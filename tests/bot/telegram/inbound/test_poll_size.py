@@ -66,11 +66,11 @@ _THIN_LINES: Final = {
 
 
 @pytest.mark.parametrize(("line", "bound_s"), _FLAKY_LINES.values(), ids=_FLAKY_LINES)
-def test_flaky_line_keeps_its_speed(line: Line, bound_s: int) -> None:
+def test_median_polling_latency_is_bounded_on_flaky_connection(line: Line, bound_s: int) -> None:
     seeds = range(3 if line.failing_share else 1)
     assert median(median(measure_waits_s(line, seed)) for seed in seeds) <= bound_s
 
 
 @pytest.mark.parametrize(("line", "bound_s"), _THIN_LINES.values(), ids=_THIN_LINES)
-def test_thin_line_makes_progress(line: Line, bound_s: int) -> None:
+def test_maximum_polling_latency_is_bounded_on_slow_connection(line: Line, bound_s: int) -> None:
     assert max(measure_waits_s(line, seed=0)) <= bound_s

@@ -20,7 +20,7 @@ from bot.telegram.inbound.sanitizer import sanitize_update
         ("/help@other_bot", None, None),
     ],
 )
-def test_only_possible_guesses_are_kept(
+def test_sanitizer_keeps_text_only_if_it_could_be_a_guess(
     text: str, in_group: str | None, in_private: str | None
 ) -> None:
     assert sanitize_input(text, "our_bot", is_private=False) == in_group
@@ -40,7 +40,7 @@ def test_only_possible_guesses_are_kept(
         ("/g 🍎 🍐", "/g 🍎🍐"),
     ],
 )
-def test_commands_keep_only_their_options(text: str, kept: str) -> None:
+def test_sanitizer_keeps_only_known_command_arguments(text: str, kept: str) -> None:
     assert sanitize_input(text, "our_bot", is_private=False) == kept
 
 
@@ -60,11 +60,11 @@ def test_commands_keep_only_their_options(text: str, kept: str) -> None:
         ("/newgame ben@talbot", "/newgame _"),
     ],
 )
-def test_command_that_mentions_only_other_bots_is_theirs(text: str, kept: str | None) -> None:
+def test_command_that_mentions_only_other_bots_is_ignored(text: str, kept: str | None) -> None:
     assert sanitize_input(text, "our_bot", is_private=False) == kept
 
 
-def test_command_keeps_neither_author_nor_text_of_the_message_that_it_replies_to() -> None:
+def test_sanitizer_strips_author_and_text_of_replied_to_message() -> None:
     location = {"message_id": 1, "date": 1, "chat": {"id": -1, "type": "group"}}
     replied = location | {"text": "hi", "from": {"id": 2, "is_bot": False, "first_name": "Ben"}}
     command = location | {"text": "/me", "reply_to_message": replied}
@@ -74,7 +74,7 @@ def test_command_keeps_neither_author_nor_text_of_the_message_that_it_replies_to
     assert "text" not in parsed
 
 
-def test_ignore_keeps_only_the_id_and_name_of_the_author_that_it_replies_to() -> None:
+def test_ignore_command_keeps_only_id_and_name_of_target_user() -> None:
     location = {"message_id": 1, "date": 1, "chat": {"id": -1, "type": "group"}}
     ben = {"id": 2, "is_bot": False, "first_name": "Ben"}
     replied = location | {"text": "hi", "from": ben | {"username": "ben", "language_code": "de"}}

@@ -102,7 +102,7 @@ async def test_second_installation_exits_before_it_changes_anything(
         await assert_answers(group)
 
 
-async def test_second_poller_that_the_first_check_misses_exits_later(
+async def test_second_poller_exits_even_if_startup_check_misses_the_conflict(
     run_bot: RunBot,
     services: Services,
     other_program: Bot,
@@ -119,7 +119,7 @@ async def test_second_poller_that_the_first_check_misses_exits_later(
         await assert_answers(group)
 
 
-async def test_printed_advice_takes_over_a_foreign_webhook(
+async def test_suggested_command_takes_over_webhook_of_another_installation(
     program_server: Popen[str], run_bot: RunBot, other_program: Bot, group: Chat, tmp_path: Path
 ) -> None:
     telegram = group.telegram
@@ -135,7 +135,7 @@ async def test_printed_advice_takes_over_a_foreign_webhook(
         await group.wait_for("The rules")
 
 
-async def test_worker_leaves_the_settings_of_a_foreign_bot_alone(
+async def test_worker_does_not_change_bot_settings_of_another_installation(
     telegram: FakeTelegram,
     other_program: Bot,
     redis_url: str,
@@ -163,7 +163,7 @@ async def test_own_webhook_is_recognized_at_any_address_after_redis_lost_its_dat
     ("old_mode", "new_mode"),
     [("polling", "webhook"), ("webhook", "polling"), ("webhook", "webhook")],
 )
-async def test_rolling_deploy_ends_with_the_new_route(
+async def test_rolling_deploy_switches_to_the_new_update_mode(
     run_bot: RunBot, redis_url: str, group: Chat, old_mode: str, new_mode: str
 ) -> None:
     telegram = group.telegram
@@ -181,7 +181,7 @@ async def test_rolling_deploy_ends_with_the_new_route(
 
 
 @pytest.mark.parametrize("update_mode", ["polling", "webhook"])
-async def test_running_bot_exits_if_a_foreign_webhook_appears(
+async def test_bot_exits_if_another_installation_sets_a_webhook(
     services: Services, telegram: FakeTelegram, other_program: Bot, update_mode: str
 ) -> None:
     settings = make_settings(telegram, **choose_settings(update_mode))
@@ -197,7 +197,7 @@ async def test_running_bot_exits_if_a_foreign_webhook_appears(
     assert read_webhook(telegram) == "http://127.0.0.1:1/"
 
 
-async def test_poller_that_stands_by_for_a_webhook_forgets_its_offset(
+async def test_poller_resets_its_offset_after_standing_by_for_a_webhook(
     services: Services, telegram: FakeTelegram, other_program: Bot, group: Chat
 ) -> None:
     """After a quiet week, Telegram's new update IDs may be lower than an old offset."""
@@ -238,7 +238,7 @@ async def test_bot_exits_if_another_program_keeps_deleting_its_webhook(
     assert "keeps changing the webhook" in str(running.exception())
 
 
-async def test_restart_resets_telegrams_backoff(run_bot: RunBot, group: Chat) -> None:
+async def test_restart_resets_telegram_webhook_backoff(run_bot: RunBot, group: Chat) -> None:
     telegram = group.telegram
     telegram.webhook_backoffs_s = [600]
     settings = choose_settings("webhook")
@@ -264,7 +264,7 @@ async def test_second_bot_does_not_interrupt_a_healthy_webhook(
     assert telegram.updates.webhook is webhook
 
 
-async def test_old_changes_of_the_route_are_forgotten(
+async def test_old_update_mode_changes_expire(
     telegram: FakeTelegram, other_program: Bot, redis: Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     settings = make_settings(telegram, **choose_public_address())
