@@ -19,7 +19,9 @@ from bot.texts.names import clean_name, cut_to_width, name_html
         ("x" * 100, None, "x" * 23 + "…"),
     ],
 )
-def test_name_is_short_and_visible(first: str, last: str | None, shown: str) -> None:
+def test_display_name_is_truncated_and_never_blank(
+    first: str, last: str | None, shown: str
+) -> None:
     assert clean_name(first, last, 990_042) == shown
 
 
@@ -39,7 +41,7 @@ def test_name_is_short_and_visible(first: str, last: str | None, shown: str) -> 
         ("山田太郎さん", "山田太…"),
     ],
 )
-def test_name_is_cut_to_a_width(name: str, shown: str) -> None:
+def test_name_is_truncated_to_display_width(name: str, shown: str) -> None:
     assert cut_to_width(name, 62) == shown
 
 

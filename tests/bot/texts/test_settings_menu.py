@@ -40,7 +40,7 @@ JULY_MS = int(datetime(2027, 7, 1, tzinfo=UTC).timestamp()) * 1_000
         ("ar", 3, "🇪🇬 مصر", "Africa/Cairo"),
     ],
 )
-def test_zone_is_offered_by_its_local_name(
+def test_time_zone_is_listed_by_localized_name(
     language: str, hours: float, label: str, time_zone: str
 ) -> None:
     labels = label_zones(Translator(language), int(hours % 24 * 60), JULY_MS)
@@ -54,7 +54,7 @@ def check_labels(rows: Sequence[Sequence[InlineKeyboardButton]]) -> None:
 
 
 @pytest.mark.parametrize("language", TRANSLATIONS)
-def test_buttons_lead_to_every_choice_and_each_page_fits_a_small_phone(language: str) -> None:
+def test_every_menu_option_is_reachable_and_fits_a_small_phone(language: str) -> None:
     translator = Translator(language)
     view = SettingsView(
         location=ChatLocation(-1, has_topics=True),
