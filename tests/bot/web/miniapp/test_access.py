@@ -8,7 +8,7 @@ from engine.ids import PlayerId, RoomId
 from testbed.room import ANA
 
 
-async def test_session_lasts_two_hours_and_only_with_its_own_key() -> None:
+async def test_session_token_expires_after_two_hours_and_requires_matching_key() -> None:
     checked_s = int(time.time()) - 110 * 60
     session = Session(RoomId("ROM00000000001"), PlayerId("PLR00000000001"), ANA, checked_s, "ru")
     assert Session.from_token(b"key", session.to_token(b"key")) == session

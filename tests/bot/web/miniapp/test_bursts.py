@@ -29,7 +29,7 @@ async def launch(http: httpx.AsyncClient, start: str) -> int:
         return stream.status_code
 
 
-async def test_only_a_launch_of_the_daily_waits_behind_private_commands(
+async def test_only_daily_puzzle_launch_waits_for_private_command_slots(
     services: Services, http: httpx.AsyncClient
 ) -> None:
     waiting = services.command_slots._chat_locks
@@ -41,7 +41,7 @@ async def test_only_a_launch_of_the_daily_waits_behind_private_commands(
     assert await launching == 200
 
 
-async def test_launch_is_skipped_if_its_client_has_given_up(
+async def test_launch_is_skipped_if_client_has_disconnected(
     services: Services, http: httpx.AsyncClient
 ) -> None:
     waiting = services.command_slots._chat_locks

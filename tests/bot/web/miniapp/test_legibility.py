@@ -47,7 +47,7 @@ _COUNT_CONTRASTING_PIXELS: Final = """async png => {
 }"""
 
 
-async def test_every_emoji_stands_out_from_every_mark_in_light_and_dark(
+async def test_every_emoji_has_enough_contrast_on_hint_colours_in_both_themes(
     address: str, browser: Browser
 ) -> None:
     viewport = {"width": 1_000, "height": 1_040}
