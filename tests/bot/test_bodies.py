@@ -79,12 +79,12 @@ async def client(
     assert not [record for record in records if record.levelno >= logging.ERROR]
 
 
-async def test_stranger_is_refused_before_the_body_arrives(client: Client) -> None:
+async def test_unauthenticated_request_is_rejected_before_body_arrives(client: Client) -> None:
     for route in ROUTES:
         assert await Client(client.port).send(route, INCOMPLETE) in {401, 403}, route
 
 
-async def test_cut_body_is_no_bug(client: Client) -> None:
+async def test_truncated_body_is_not_logged_as_a_bug(client: Client) -> None:
     for route in ROUTES:
         assert await client.send(route, INCOMPLETE, hangs_up=True) is None, route
 
@@ -95,14 +95,14 @@ async def test_stalled_body_times_out(client: Client, monkeypatch: pytest.Monkey
         assert await client.send(route, INCOMPLETE) == 400, route
 
 
-async def test_oversized_body_is_refused(client: Client) -> None:
+async def test_oversized_body_is_rejected(client: Client) -> None:
     assert await Client(client.port).send("GET /console/enter", OVERSIZED) == 413
     for route in ROUTES:
         assert await client.send(route, OVERSIZED) == 413, route
         assert await client.send(route, encode_chunked(b"x" * (MAX_BODY_BYTES + 1))) == 413, route
 
 
-async def test_malformed_body_is_no_bug(client: Client) -> None:
+async def test_malformed_body_is_not_logged_as_a_bug(client: Client) -> None:
     for route, status in MALFORMED_STATUSES.items():
         for body in (b"form_token=\xff%ff", b"[" * 4_000, b"null", b"{}"):
             assert await client.send(route, encode_chunked(body)) == status, (route, body)

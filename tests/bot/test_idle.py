@@ -31,7 +31,7 @@ class FastMinute:
         return min(self._clocks_s.values()) > 60
 
 
-async def test_idle_minute_takes_few_statements_and_few_writes_to_redis(
+async def test_idle_bot_makes_few_sql_queries_and_redis_writes(
     run_bot: RunBot,
     telegram: FakeTelegram,
     redis: Redis,
