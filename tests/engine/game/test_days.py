@@ -35,7 +35,9 @@ def _read_ms(text: str) -> int:
         ("Asia/Kolkata", 9, "2026-03-27 12:00", "2026-03-29 03:30"),  # clocks never change
     ],
 )
-def test_each_day_has_each_hour_once(time_zone: str, hour: int, first: str, changes: str) -> None:
+def test_scheduled_hour_occurs_once_per_day_across_dst_changes(
+    time_zone: str, hour: int, first: str, changes: str
+) -> None:
     begins_ms = [find_next_hour_ms(_read_ms(first), hour, time_zone)]
     for _ in range(4):
         begins_ms.append(find_next_hour_ms(begins_ms[-1] + 1, hour, time_zone))
@@ -52,7 +54,7 @@ def test_day_depends_on_the_time_zone() -> None:
     assert "Pacific/Kiritimati" in list_time_zones()
 
 
-def test_first_code_ends_an_hour_after_local_midnight_and_closes_at_13_utc() -> None:
+def test_first_puzzle_ends_an_hour_after_local_midnight_and_closes_at_13_utc() -> None:
     day = day_of(_read_ms("2026-12-21 23:59"))
     assert code_number_of(day) == 1
     assert find_deadline_ms(day, "Europe/Madrid") == _read_ms("2026-12-22 00:00")

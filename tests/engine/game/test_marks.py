@@ -8,7 +8,7 @@ from engine.game.rules import DAILY, Mark, draw, mark_places
 from engine.game.themes import THEMES
 
 
-def test_each_place_is_marked_independently() -> None:
+def test_each_position_is_marked_independently() -> None:
     marks = mark_places("abcde", "aaxcd")
     assert marks == (Mark.IN_PLACE, Mark.ELSEWHERE, Mark.ABSENT, Mark.ELSEWHERE, Mark.ELSEWHERE)
 
@@ -46,7 +46,7 @@ def list_orders(chosen: list[str], row: dict[str, Mark]) -> list[tuple[str, ...]
     return orders
 
 
-def test_casual_player_solves_most_dailies() -> None:
+def test_casual_player_solves_most_daily_puzzles() -> None:
     rng = random.Random(1)
     codes = [draw(THEMES["animals"], DAILY, rng) for _ in range(1_000)]
     counts = [play_casually(code.keyboard, code.secret, rng) for code in codes]

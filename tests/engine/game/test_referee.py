@@ -15,13 +15,13 @@ def judge(round_: Round, rows: str, received_ms: int = 0) -> list[Verdict]:
     return [referee.judge(tuple(keys[key] for key in row), received_ms) for row in rows.split()]
 
 
-def test_only_the_first_right_guess_ends_the_round() -> None:
+def test_only_the_first_correct_guess_ends_the_round() -> None:
     first, second = judge(ROUND, "abcd abcd")
     assert (first.outcome, first.ends_round) == ("right", True)
     assert (second.outcome, second.ends_round) == ("late", False)
 
 
-def test_zero_tie_repeat_and_probe_never_lead() -> None:
+def test_zero_score_tie_duplicate_or_repeated_emoji_never_becomes_best_guess() -> None:
     outcomes = [each.outcome for each in judge(ROUND, "efgh aefg aegh aefg abcc")]
     assert outcomes == ["scored", "best", "scored", "again", "scored"]
 
@@ -32,13 +32,13 @@ def test_guess_counts_up_to_the_deadline() -> None:
     assert judge(round_, "abcd", received_ms=1_001)[0].outcome == "late"
 
 
-def test_repeat_in_a_daily_is_free_and_a_surplus_guess_reveals_nothing() -> None:
+def test_daily_puzzle_ignores_duplicate_guesses_and_guesses_over_the_limit() -> None:
     _, repeat, last, surplus = judge(SHORT_DAILY, "aefg aefg abef abcd")
     assert repeat.outcome == "duplicate"
     assert last.ends_round
     assert (surplus.outcome, surplus.points, surplus.marks) == ("uncounted", 0, ())
 
 
-def test_third_miss_gives_the_best_guess_its_marks() -> None:
+def test_best_guess_gets_hints_after_third_miss() -> None:
     verdicts = judge(ROUND, "abef aefg aegh aefh")
     assert [each.gives_marks for each in verdicts] == [False, False, False, True]

@@ -35,18 +35,18 @@ from engine.game.themes import THEMES
         ("abcd", "aaaa", 280),
     ],
 )
-def test_a_guess_scores_by_how_far_each_emoji_is_from_its_place(
+def test_score_depends_on_distance_of_each_emoji_from_its_position(
     secret: str, guess: str, points: int
 ) -> None:
     assert count_points(secret, guess) == points
 
 
-def test_percents_are_rounded_half_up() -> None:
+def test_percentages_are_rounded_half_up() -> None:
     assert [percent(points, 6) for points in (560, 100, 20, 0, 600)] == [93, 17, 3, 0, 100]
     assert percent(10, 4) == 3
 
 
-def test_the_seal_is_the_hash_of_the_emoji_ids_and_the_nonce() -> None:
+def test_commitment_is_hash_of_emoji_ids_and_nonce() -> None:
     emoji_ids = ("0000", "0100", "0200", "0300", "0400", "0500")
     seal = compute_seal(emoji_ids, "00112233445566778899aabbccddeeff")
     assert seal == "318ee9fd7bc2b9718a444df37750001ba96a69c2b25fb412c6061ccc4baa5f04"
@@ -65,11 +65,11 @@ def test_secret_has_distinct_emoji_from_its_keyboard(size: Size) -> None:
     assert drawn.seal == compute_seal(drawn.secret, drawn.nonce)
 
 
-def test_after_a_crack_the_next_size_is_one_up() -> None:
+def test_next_size_is_one_larger_up_to_classic() -> None:
     assert [next_size(size).name for size in SIZES.values()] == ["normal", "classic", "classic"]
 
 
-def test_sizes_are_those_that_players_are_told() -> None:
+def test_round_sizes_have_documented_parameters() -> None:
     sizes = [find_size(4), find_size(5), find_size(6), DAILY]
     assert [(size.emoji, size.par, size.max_guesses, size.full_score) for size in sizes] == [
         (8, 4, None, 400),

@@ -27,6 +27,6 @@ def test_streak_allows_one_missed_day_in_seven(days: str, current: int, best: in
     assert measure_streaks(solved, today) == Streaks(current, best)
 
 
-def test_each_milestone_has_a_text() -> None:
+def test_each_streak_milestone_has_a_message() -> None:
     keys = {key for key in TRANSLATIONS[ENGLISH] if key.startswith("digest_milestone_")}
     assert keys == {f"digest_milestone_{days}" for days in MILESTONES}
