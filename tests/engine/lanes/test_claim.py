@@ -67,7 +67,7 @@ def _count_by_group(jobs: list[Job]) -> Counter[str]:
     return Counter(each.group for each in jobs)
 
 
-async def test_exclusive_queue_serves_no_group_until_its_jobs_are_settled(redis: Redis) -> None:
+async def test_exclusive_queue_skips_group_with_jobs_in_flight(redis: Redis) -> None:
     lanes = await _fill(redis, groups=2, each=10, jobs_per_cycle=16)
     claimed = await lanes.claim(100, 60_000)
     first, second, *others = [it for it in claimed if it.group == room(0)]
@@ -82,21 +82,21 @@ async def test_exclusive_queue_serves_no_group_until_its_jobs_are_settled(redis:
 @pytest.mark.parametrize(
     ("groups", "visits"), [(1, [96]), (4, [48] * 2), (20, [10] * 9), (200, [1] * 96)]
 )
-async def test_exclusive_visits_get_shorter_as_more_groups_wait(
+async def test_exclusive_batch_size_shrinks_as_more_groups_wait(
     redis: Redis, groups: int, visits: list[int]
 ) -> None:
     lanes = await _fill(redis, groups, each=2_000 // groups)
     assert list(_count_by_group(await lanes.claim(96, 60_000)).values()) == visits
 
 
-async def test_exclusive_visit_without_a_lap_takes_the_groups_ceiling(redis: Redis) -> None:
+async def test_exclusive_batch_size_equals_ceiling_without_cycle_limit(redis: Redis) -> None:
     lanes = await _fill(redis, groups=3, each=100, jobs_per_cycle=None)
     await lanes.limit(room(1), 2)
     claimed = await lanes.claim(1_000, 60_000)
     assert _count_by_group(claimed) == {room(0): 96, room(1): 2, room(2): 96}
 
 
-async def test_weights_count_while_exclusive_groups_compete_for_two_slots(redis: Redis) -> None:
+async def test_weights_apply_when_exclusive_groups_compete_for_two_slots(redis: Redis) -> None:
     lanes = await _fill(redis, groups=3, each=1_000)
     for number, weight in enumerate([8, 3, 1]):
         await lanes.weight(room(number), weight)
@@ -109,14 +109,14 @@ async def test_weights_count_while_exclusive_groups_compete_for_two_slots(redis:
     assert _count_by_group(served) == {room(0): 960, room(1): 360, room(2): 120}
 
 
-async def test_heavy_group_in_flight_leaves_the_others_visits_of_eight(redis: Redis) -> None:
+async def test_batch_size_stays_at_eight_while_high_weight_group_is_in_flight(redis: Redis) -> None:
     lanes = await _fill(redis, groups=2, each=200)
     await lanes.weight(room(0), 100)
     assert _count_by_group(await lanes.claim(96, 60_000)) == {room(0): 96}
     assert _count_by_group(await lanes.claim(96, 60_000)) == {room(1): 8}
 
 
-async def test_queue_becomes_exclusive_with_jobs_in_flight_and_a_visit_unfinished(
+async def test_queue_can_switch_to_exclusive_mode_with_jobs_in_flight(
     lanes: Lanes, redis: Redis
 ) -> None:
     await lanes.enqueue_many(Submission(room(it % 2), job(it), b"") for it in range(40))
@@ -128,7 +128,7 @@ async def test_queue_becomes_exclusive_with_jobs_in_flight_and_a_visit_unfinishe
     assert await lanes.audit() == []
 
 
-async def test_audit_takes_an_exclusive_group_in_flight_off_the_ring(redis: Redis) -> None:
+async def test_audit_removes_in_flight_exclusive_group_from_the_ring(redis: Redis) -> None:
     lanes = await _fill(redis, groups=1, each=10, jobs_per_cycle=2)
     await lanes.claim(96, 60_000)
     await redis.rpush(f"{BASE}ring", room(0))
@@ -136,12 +136,12 @@ async def test_audit_takes_an_exclusive_group_in_flight_off_the_ring(redis: Redi
     assert await lanes.claim(96, 60_000) == []
 
 
-async def test_max_groups_is_refused_unless_the_queue_is_exclusive(lanes: Lanes) -> None:
+async def test_max_groups_is_rejected_unless_the_queue_is_exclusive(lanes: Lanes) -> None:
     with pytest.raises(ValueError, match="is_exclusive=True"):
         await lanes.claim(100, 60_000, max_groups=1)
 
 
-async def test_idle_queue_is_not_written_to(redis: Redis) -> None:
+async def test_claim_on_idle_queue_performs_no_writes(redis: Redis) -> None:
     lanes = Lanes(redis, "cm", job_kind="JOB", max_attempts=1)
     await lanes.enqueue(room(1), job(1), b"")
     (failed,) = await lanes.claim(1, 60_000)
@@ -156,7 +156,7 @@ async def test_idle_queue_is_not_written_to(redis: Redis) -> None:
 
 
 @pytest.mark.parametrize(("expiries", "first"), [(1, b"right guess"), (2, b"copy")])
-async def test_job_of_an_exclusive_queue_keeps_its_turn_at_its_first_expiry_only(
+async def test_exclusive_job_keeps_queue_position_only_on_first_lease_expiry(
     redis: Redis, expiries: int, first: bytes
 ) -> None:
     lanes = Lanes(redis, "cm", job_kind="JOB", is_exclusive=True)
@@ -219,7 +219,7 @@ async def test_audit_finds_and_repairs_manual_edits(lanes: Lanes, redis: Redis) 
     assert sum([len(await lanes.claim(5, 60_000)) for _ in range(10)]) == 26
 
 
-async def test_all_processes_use_the_default_ceiling_of_the_workers(redis: Redis) -> None:
+async def test_default_ceiling_set_by_workers_applies_in_all_processes(redis: Redis) -> None:
     workers = Lanes(redis, "cm", job_kind="JOB", ceiling=2)
     shell = Lanes(redis, "cm", job_kind="JOB", ceiling=9)
     await workers.enqueue_many([Submission(room(1), job(number), b"") for number in range(9)])
@@ -244,7 +244,7 @@ async def test_delete_group_does_not_strand_a_concurrent_enqueue(lanes: Lanes) -
         assert (await lanes.inspector.depth(room(1))).total == 0
 
 
-async def test_stats_describe_the_queue_and_its_deepest_groups(lanes: Lanes, redis: Redis) -> None:
+async def test_stats_report_queue_totals_and_largest_groups(lanes: Lanes, redis: Redis) -> None:
     for group, count in ((1, 3), (2, 9), (3, 5)):
         await lanes.enqueue_many(
             [Submission(room(group), job(10 * group + it), b"") for it in range(count)]
@@ -265,7 +265,7 @@ async def test_stats_describe_the_queue_and_its_deepest_groups(lanes: Lanes, red
 
 
 @pytest.mark.parametrize("state", [State.WAITING, State.SCHEDULED])
-async def test_browse_downloads_about_as_much_as_it_returns(
+async def test_browse_does_not_overfetch_from_redis(
     lanes: Lanes, redis: Redis, state: State
 ) -> None:
     delay_ms = 60_000 if state is State.SCHEDULED else 0

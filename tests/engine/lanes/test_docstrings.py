@@ -15,7 +15,7 @@ from testbed.waiting import TIMEOUT_S
 
 @pytest.mark.parametrize("documented", [Lanes, Worker])
 @pytest.mark.provokes_bug
-async def test_example_runs(documented: type, redis: Redis) -> None:
+async def test_docstring_example_runs(documented: type, redis: Redis) -> None:
     (example,) = re.findall(r"::\n(.*?)(?:\n\w|\Z)", inspect.getdoc(documented) or "", re.DOTALL)
     assert "assert " in example
     code = compile(textwrap.dedent(example), "example", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)

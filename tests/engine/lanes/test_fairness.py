@@ -64,7 +64,7 @@ async def test_group_share_does_not_depend_on_its_number_of_lanes(lanes: Lanes) 
     assert served == {room(0): 500, room(1): 500}
 
 
-async def test_released_jobs_return_to_their_own_turns(lanes: Lanes) -> None:
+async def test_released_jobs_keep_their_queue_positions(lanes: Lanes) -> None:
     """A player who floods gets no turn of another player when a worker stops."""
     flood = [Submission(room(1), job(number), b"", player(1)) for number in range(30)]
     await lanes.enqueue_many(flood)
@@ -139,7 +139,7 @@ async def _let_many_come_due_at_once(attacker: Attacker, step: int) -> None:
         _let_many_come_due_at_once,
     ],
 )
-async def test_no_sending_or_failure_pattern_earns_extra_turns(
+async def test_lane_cannot_exceed_fair_share_through_enqueue_or_failure_patterns(
     lanes: Lanes, redis: Redis, attack: Callable[[Attacker, int], Awaitable[None]], *, fails: bool
 ) -> None:
     """At no time was a player served more than twice as often as the other."""
@@ -166,7 +166,9 @@ async def test_no_sending_or_failure_pattern_earns_extra_turns(
         await travel(redis, 10)
 
 
-async def test_hurried_group_is_next_unless_another_is_starving(lanes: Lanes, redis: Redis) -> None:
+async def test_prioritized_group_is_served_next_unless_another_is_starving(
+    lanes: Lanes, redis: Redis
+) -> None:
     await lanes.enqueue_many([Submission(room(number), job(number), b"") for number in range(4)])
     await lanes.hold(room(3), 60_000)
     await lanes.enqueue_many([Submission(room(3), job(4), b"", prioritize=True)])
@@ -178,7 +180,7 @@ async def test_hurried_group_is_next_unless_another_is_starving(lanes: Lanes, re
     assert second.id == job(0)
 
 
-async def test_group_that_is_hurried_at_its_ceiling_is_next_once_it_has_a_slot(
+async def test_prioritized_group_at_its_ceiling_is_served_once_a_slot_frees(
     lanes: Lanes,
 ) -> None:
     await lanes.limit(room(0), 1)
@@ -189,7 +191,7 @@ async def test_group_that_is_hurried_at_its_ceiling_is_next_once_it_has_a_slot(
     assert following.id == job(3)
 
 
-async def test_hold_by_a_running_job_does_not_delay_a_job_that_was_hurried_meanwhile(
+async def test_hold_set_by_running_job_does_not_delay_newly_prioritized_job(
     lanes: Lanes,
 ) -> None:
     await lanes.limit(room(0), 1)
@@ -204,7 +206,7 @@ async def test_hold_by_a_running_job_does_not_delay_a_job_that_was_hurried_meanw
     assert not await lanes.claim(1, 60_000)
 
 
-async def test_lower_weight_shortens_a_visit_that_has_begun(lanes: Lanes) -> None:
+async def test_lowering_weight_takes_effect_in_the_current_turn(lanes: Lanes) -> None:
     await lanes.weight(room(0), 100)
     await lanes.enqueue_many([Submission(room(it % 2), job(it), b"") for it in range(20)])
     await lanes.claim(1, 60_000)

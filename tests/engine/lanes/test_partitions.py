@@ -15,13 +15,13 @@ def partitions(redis: Redis) -> Partitions:
     return Partitions([Lanes(redis, f"cm.{number}", job_kind="JOB") for number in range(4)])
 
 
-def test_rooms_spread_evenly(partitions: Partitions) -> None:
+def test_rooms_are_spread_evenly_across_partitions(partitions: Partitions) -> None:
     ids = IdMinter(node=1)
     counts = Counter(partitions.of(ids.mint(ROOM)) for _ in range(20_000))
     assert list(counts.values()) == pytest.approx([5_000] * 4, rel=0.1)
 
 
-async def test_stats_add_up_and_name_the_deepest_groups_of_all(partitions: Partitions) -> None:
+async def test_stats_are_aggregated_across_partitions(partitions: Partitions) -> None:
     depths = Counter({room(number): number for number in range(1, 9)})
     groups = enumerate(depths.elements())
     await partitions.enqueue_many(Submission(group, job(number), b"") for number, group in groups)
@@ -31,7 +31,9 @@ async def test_stats_add_up_and_name_the_deepest_groups_of_all(partitions: Parti
 
 
 @pytest.mark.parametrize("verb", ["redrive", "delete_dead"])
-async def test_generator_of_dead_letters_reaches_every_partition(redis: Redis, verb: str) -> None:
+async def test_redrive_and_delete_accept_a_generator_across_partitions(
+    redis: Redis, verb: str
+) -> None:
     queues = [Lanes(redis, name, job_kind="JOB", max_attempts=1) for name in ("cm.0", "cm.1")]
     for number, lanes in enumerate(queues):
         await lanes.enqueue(room(number), job(number), b"")
@@ -41,6 +43,6 @@ async def test_generator_of_dead_letters_reaches_every_partition(redis: Redis, v
     assert await settle(job(number) for number in range(2)) == 2
 
 
-def test_partitions_need_a_queue() -> None:
+def test_empty_partition_list_is_rejected() -> None:
     with pytest.raises(ValueError, match="at least one queue"):
         Partitions([])

@@ -60,7 +60,7 @@ async def test_wait_ends_when_a_delay_or_hold_expires(lanes: Lanes) -> None:
     assert 200_000 <= await lanes.inspector.now_us() - began_us < TIMEOUT_S * 1_000_000
 
 
-async def test_the_end_of_a_hold_wakes_a_worker(lanes: Lanes) -> None:
+async def test_hold_expiry_wakes_a_worker(lanes: Lanes) -> None:
     await lanes.hold(room(1), 60_000)
     await lanes.enqueue(room(1), job(1), b"")
     taker = asyncio.create_task(_take_one(lanes))
@@ -91,7 +91,7 @@ async def test_paused_queue_blocks_workers_until_resumed(lanes: Lanes, redis: Re
         assert (await taker).id == job(1)
 
 
-async def test_a_broken_connection_is_an_error_and_the_next_call_works(
+async def test_broken_connection_raises_and_next_call_reconnects(
     lanes: Lanes, redis: Redis
 ) -> None:
     blocked = asyncio.create_task(lanes.claim(1, 60_000, block=True))
