@@ -54,7 +54,7 @@ async def test_groups_players_and_games_are_counted_once_in_their_periods(
     )
 
 
-async def test_round_leaves_the_figures_in_time_after_the_clock_was_set_back(
+async def test_activity_windows_stay_correct_after_backward_clock_jump(
     services: Services, pass_time: Callable[[int], None]
 ) -> None:
     pass_time(30 * DAY_MS)
@@ -69,7 +69,7 @@ async def test_round_leaves_the_figures_in_time_after_the_clock_was_set_back(
     )
 
 
-async def test_older_weeks_are_not_read_and_a_live_view_counts_once(
+async def test_activity_query_skips_old_rows_and_is_cached(
     services: Services,
     pass_time: Callable[[int], None],
     monkeypatch: pytest.MonkeyPatch,
@@ -87,7 +87,7 @@ async def test_older_weeks_are_not_read_and_a_live_view_counts_once(
     assert len(statements) == 1
 
 
-async def test_live_view_of_a_small_bot_soon_shows_its_first_game(
+async def test_activity_cache_refreshes_quickly_for_small_database(
     services: Services, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(activity, "_TTL_FACTOR", 1)  # a busy machine makes any count slow

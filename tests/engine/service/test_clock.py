@@ -36,7 +36,7 @@ async def set_clock_back(services: Services, pass_time: PassTime, step_ms: int) 
 
 
 @pytest.mark.parametrize("is_answer_late", [False, True], ids=["late question", "late answer"])
-async def test_slow_reading_of_the_queues_clock_moves_no_time(
+async def test_slow_clock_sync_does_not_skew_time(
     services: Services, monkeypatch: pytest.MonkeyPatch, *, is_answer_late: bool
 ) -> None:
     inspector = services.guesses.queues[0].inspector
@@ -57,7 +57,7 @@ async def test_slow_reading_of_the_queues_clock_moves_no_time(
 
 
 @pytest.mark.parametrize(("lost_s", "waits"), [(20, True), (3_600, False)])
-async def test_clock_waits_for_a_queue_that_has_lost_seconds_but_not_an_hour(
+async def test_clock_stays_monotonic_for_small_backward_jumps_but_not_large_ones(
     services: Services, lost_s: int, *, waits: bool
 ) -> None:
     await age_jobs(services, "cm", lost_s)
@@ -68,7 +68,7 @@ async def test_clock_waits_for_a_queue_that_has_lost_seconds_but_not_an_hour(
     assert (services.clock.now_ms() >= before_ms) == waits
 
 
-async def test_round_keeps_its_time_and_shows_the_corrected_deadline(
+async def test_clock_correction_preserves_round_duration_and_updates_shown_deadline(
     services: Services, room: Room, pass_time: PassTime
 ) -> None:
     true_ms = services.clock.now_ms()
@@ -83,7 +83,7 @@ async def test_round_keeps_its_time_and_shows_the_corrected_deadline(
     assert await room.is_over()
 
 
-async def test_pause_shows_the_corrected_end_and_ends_on_time(
+async def test_clock_correction_preserves_pause_duration_and_updates_shown_end(
     services: Services, room: Room, pass_time: PassTime
 ) -> None:
     ends_ms = pytest.approx(services.clock.now_ms() + HOUR_MS, abs=60_000)
@@ -99,7 +99,7 @@ async def test_pause_shows_the_corrected_end_and_ends_on_time(
     assert (await room.messages(AdminAction))[-1].change == "pause_over"
 
 
-async def test_player_who_started_tomorrows_daily_plays_it_after_todays(
+async def test_puzzle_started_a_day_early_can_be_resumed_after_clock_correction(
     services: Services, pass_time: PassTime
 ) -> None:
     today = Calendar(services, pass_time).first_day
@@ -120,7 +120,7 @@ async def test_player_who_started_tomorrows_daily_plays_it_after_todays(
     assert [result.day for result in results] == [today, today + 1]
 
 
-async def test_digests_go_on_after_a_clock_that_was_a_year_ahead(
+async def test_digests_continue_after_clock_is_set_back_one_year(
     services: Services, room: Room, pass_time: PassTime
 ) -> None:
     today = Calendar(services, pass_time).first_day
@@ -136,7 +136,7 @@ async def test_digests_go_on_after_a_clock_that_was_a_year_ahead(
     assert [digest.day for digest in await room.messages(Digest)] == [today + 365, today]
 
 
-async def test_round_waits_for_an_update_whose_queue_is_further_ahead(
+async def test_round_end_waits_for_queued_update_despite_queue_clock_skew(
     services: Services, room: Room, pass_time: PassTime
 ) -> None:
     await age_jobs(services, "cm.updates", 3_600)
@@ -148,9 +148,7 @@ async def test_round_waits_for_an_update_whose_queue_is_further_ahead(
     assert not await room.is_over()
 
 
-async def test_guess_counts_in_a_partition_that_is_further_ahead(
-    services: Services, room: Room
-) -> None:
+async def test_guess_counts_when_partition_clock_is_ahead(services: Services, room: Room) -> None:
     await room.post("/newgame")
     await age_jobs(services, "cm", 3_600)  # without a sync, as if the clock were another queue's
     await room.post(await room.secret())
@@ -158,7 +156,7 @@ async def test_guess_counts_in_a_partition_that_is_further_ahead(
     assert (await room.round()).winner is not None
 
 
-async def test_lock_of_a_killed_poller_expires_soon(
+async def test_lock_of_crashed_poller_expires_promptly(
     services: Services, pass_time: PassTime
 ) -> None:
     await services.redis.set(redis_keys.POLLING_LOCK, "killed", px=3 * HOUR_MS)

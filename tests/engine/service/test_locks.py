@@ -69,7 +69,7 @@ async def test_chat_is_locked_before_the_player(services: Services, room: Room) 
         await assert_order(chat, work, chats, players)
 
 
-async def test_guess_counts_while_its_daily_moves_to_another_topic(services: Services) -> None:
+async def test_guess_counts_while_daily_puzzle_moves_to_another_topic(services: Services) -> None:
     private = private_chat(services, ANA)
     topic = await register_room(services, Room(services, 1, thread=7, is_private=True).location)
     await private.post("/today")

@@ -6,7 +6,7 @@ from tests.support.databases import on_postgres
 pytestmark = on_postgres
 
 
-async def test_guess_takes_one_statement_to_admit_and_four_to_score(
+async def test_guess_takes_one_query_to_enqueue_and_four_to_score(
     statements: list[str], room: Room
 ) -> None:
     await room.post("/newgame")

@@ -50,7 +50,7 @@ async def delete_data(room: Room, account: Account) -> None:
 
 
 @on_postgres
-async def test_admins_who_change_different_settings_at_once_all_succeed(services: Services) -> None:
+async def test_concurrent_changes_to_different_settings_all_succeed(services: Services) -> None:
     choices = {
         Setting.ZONE: "Asia/Kolkata",
         Setting.DIGEST: "7",
@@ -68,7 +68,7 @@ async def test_admins_who_change_different_settings_at_once_all_succeed(services
     assert view.pause is not None
 
 
-async def test_default_size_applies_unless_a_player_names_another(room: Room) -> None:
+async def test_default_size_applies_unless_player_specifies_one(room: Room) -> None:
     await room.choose(Setting.SIZE, "normal")
     for command, size in (("/newgame classic", "classic"), ("/newgame", "normal")):
         await room.post(command)
@@ -76,7 +76,7 @@ async def test_default_size_applies_unless_a_player_names_another(room: Room) ->
         await room.post("/endgame")
 
 
-async def test_only_admins_start_rounds_until_that_is_undone(room: Room) -> None:
+async def test_starting_rounds_can_be_restricted_to_admins(room: Room) -> None:
     await room.choose(Setting.STARTERS, ON)
     await room.post("/newgame", BEN, is_admin=False)
     assert await room.messages(Refusal) == [Refusal(Reason.ADMINS_START)]
@@ -87,21 +87,21 @@ async def test_only_admins_start_rounds_until_that_is_undone(room: Room) -> None
 
 
 @pytest.mark.parametrize("words", ["Москва", "UTC+3", "Delhi", "MSK", "Colombia", "Madrid"])
-async def test_time_zone_is_never_guessed(room: Room, words: str) -> None:
+async def test_unrecognized_time_zone_is_rejected(room: Room, words: str) -> None:
     await room.post(f"/settings {words}")
     reasons = [refusal.reason for refusal in await room.messages(Refusal)]
     assert reasons == [Reason.BAD_TIME_ZONE]
     assert (await read_view(room)).time_zone == "UTC"
 
 
-async def test_zone_of_the_private_menu_is_the_players_own(services: Services) -> None:
+async def test_private_settings_menu_uses_player_time_zone(services: Services) -> None:
     await private_chat(services, ANA).choose(Setting.ZONE, "Pacific/Auckland")
     player = await register_player(services, ANA)
     async with services.database.reading() as sql:
         assert await read_player_zone(sql, player) == "Pacific/Auckland"
 
 
-async def test_no_command_of_an_ignored_player_gets_an_answer(room: Room) -> None:
+async def test_commands_from_ignored_player_get_no_reply(room: Room) -> None:
     await room.post("/newgame")
     await room.post("/ignore", replied_to=BEN)
     before = await unsent(room.services)
@@ -117,14 +117,14 @@ async def test_ignored_player_gets_no_usage_hint_for_newgame(room: Room) -> None
     assert await room.post("/newgame nonsense", BEN) is Outcome.IGNORED
 
 
-async def test_ignored_admin_still_changes_the_settings(room: Room) -> None:
+async def test_ignored_admin_can_still_change_settings(room: Room) -> None:
     await room.post("/ignore", replied_to=BEN)
     await room.post("/settings", BEN)
     assert await room.messages(SettingsMenu)
 
 
 @pytest.mark.parametrize("thread", [7, 0], ids=["a topic", "General"])
-async def test_refusal_names_the_game_topic_until_topics_are_switched_off(
+async def test_rejection_points_to_game_topic_until_topics_are_disabled(
     services: Services, thread: int
 ) -> None:
     await Room(services, thread=thread, has_topics=True).choose(Setting.TOPIC, ON)
@@ -134,7 +134,7 @@ async def test_refusal_names_the_game_topic_until_topics_are_switched_off(
     assert await Room(services).post("/newgame") is Outcome.ACCEPTED
 
 
-async def test_starter_who_never_guesses_can_be_ignored_until_the_next_round(room: Room) -> None:
+async def test_round_starter_is_listed_in_ignore_menu_until_next_round(room: Room) -> None:
     await room.post("/newgame", BEN)
     previous = await room.round()
     await room.post("/endgame")
@@ -150,7 +150,7 @@ async def test_starter_who_never_guesses_can_be_ignored_until_the_next_round(roo
 
 
 @on_both
-async def test_deleteme_removes_an_ignored_players_name_but_only_admins_let_them_back(
+async def test_account_deletion_removes_name_but_keeps_player_ignored(
     room: Room,
 ) -> None:
     await room.post("/newgame", BEN)
@@ -169,14 +169,14 @@ async def test_deleteme_removes_an_ignored_players_name_but_only_admins_let_them
     assert await tap_guess(room, BEN) is Outcome.ACCEPTED
 
 
-async def test_deleteme_removes_the_admins_name_from_a_paused_board(room: Room) -> None:
+async def test_account_deletion_removes_admin_name_from_paused_board(room: Room) -> None:
     await room.post("/newgame")
     await room.post("/pause", MIRA)
     await delete_data(room, MIRA)
     assert "Mira" not in repr(await room.board())
 
 
-async def test_ignored_players_dailies_are_not_listed(room: Room) -> None:
+async def test_daily_results_of_ignored_player_are_not_listed(room: Room) -> None:
     await play_from(room, BEN)
     await room.post("/ignore", replied_to=BEN)
     await room.post("/ignore", replied_to=MIRA)
@@ -202,7 +202,9 @@ async def test_lists_of_ignored_and_muted_players_are_bounded(
     assert await tap_guess(room, MIRA) is Reason.MUTED
 
 
-async def test_timed_mute_ends_by_itself(room: Room, pass_time: Callable[[int], None]) -> None:
+async def test_timed_mute_expires_automatically(
+    room: Room, pass_time: Callable[[int], None]
+) -> None:
     services = room.services
     await room.post("/newgame")
     for duration_ms in (60_000, 1_000):  # a look-up must not shorten a mute
@@ -214,7 +216,7 @@ async def test_timed_mute_ends_by_itself(room: Room, pass_time: Callable[[int], 
         assert await tap_guess(room, BEN) is outcome
 
 
-async def test_typed_message_proves_that_a_mute_is_over(room: Room) -> None:
+async def test_message_from_muted_player_clears_the_mute(room: Room) -> None:
     await room.post("/newgame")
     ends_ms = room.services.clock.now_ms() + DAY_MS
     await record_mute(room.services, room.location.chat_ref, BEN.account_ref, ends_ms)
@@ -222,7 +224,7 @@ async def test_typed_message_proves_that_a_mute_is_over(room: Room) -> None:
     assert await score_all(room.services) == 1
 
 
-async def test_menu_has_a_bounded_share_of_an_outbox_that_members_filled(
+async def test_settings_menu_has_limited_reserved_capacity_in_full_outbox(
     room: Room, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("engine.service.admin.settings._MENU_CAP", 105)
@@ -236,7 +238,7 @@ async def test_menu_has_a_bounded_share_of_an_outbox_that_members_filled(
     assert (await room.board()).state == "paused"
 
 
-async def test_departure_is_forgotten_after_sixty_days_or_by_deleteme(
+async def test_departure_record_is_removed_after_60_days_or_on_account_deletion(
     room: Room, pass_time: Callable[[int], None]
 ) -> None:
     services = room.services

@@ -9,7 +9,7 @@ from engine.service.core.metrics import Rejection, RoomLoad
 from tests.support.services import report_process
 
 
-async def test_killed_process_stops_counting_before_its_rejections_and_failures_do(
+async def test_error_counts_of_crashed_process_outlive_its_liveness(
     services: Services, pass_time: Callable[[int], None]
 ) -> None:
     services.metrics.count_rejection(Rejection.ROOM_FULL, 3)
@@ -24,7 +24,7 @@ async def test_killed_process_stops_counting_before_its_rejections_and_failures_
     assert (processes.rejections, processes.events) == ({}, {"failed"})
 
 
-async def test_scored_guesses_count_for_twelve_beats(services: Services) -> None:
+async def test_scored_guess_count_covers_last_twelve_heartbeats(services: Services) -> None:
     for _ in range(15):
         services.metrics.scored_by_room["room"] += 1
         services.metrics.scoring_latency.record(RoomLoad.QUIET, 1_234)
@@ -34,7 +34,7 @@ async def test_scored_guesses_count_for_twelve_beats(services: Services) -> None
     assert processes.scoring_latency[RoomLoad.QUIET] == {1_200: 12}
 
 
-async def test_records_of_older_and_newer_versions_are_read(services: Services) -> None:
+async def test_heartbeats_from_older_and_newer_versions_are_readable(services: Services) -> None:
     record = {
         "roles": ["worker"],
         "written_ms": services.clock.now_ms(),

@@ -6,7 +6,7 @@ from bot.runtime.startup import open_services
 from bot.settings import load_settings
 
 
-async def test_no_background_task_outlives_its_services(
+async def test_closing_services_cancels_background_tasks(
     redis_url: str, migrated_database_url: str
 ) -> None:
     """Such a task would open a new connection to the database, which nothing closes."""

@@ -38,7 +38,7 @@ async def read_top(room: Room) -> tuple[Winner, ...]:
     return top.all_time
 
 
-async def test_stars_and_wins_follow_the_game_into_a_new_topic(
+async def test_leaderboard_is_preserved_when_game_topic_changes(
     room: Room, topics: list[Room]
 ) -> None:
     games, unvisited, _ = topics
@@ -51,7 +51,7 @@ async def test_stars_and_wins_follow_the_game_into_a_new_topic(
     assert (await games.messages(RoundOver))[-1].week_leaders == (Winner(1, "Ben", 6),)
 
 
-async def test_stars_outlast_the_cleanup_of_an_unused_room(
+async def test_stars_are_preserved_when_unused_room_is_deleted(
     services: Services, topics: list[Room]
 ) -> None:
     first, second, third = topics
@@ -76,7 +76,7 @@ async def test_upgrade_to_a_supergroup_counts_each_star_once(
     assert await read_top(supergroup) == (Winner(1, "Ana", 8), Winner(2, "Ben", 4))
 
 
-async def test_deleteme_anonymizes_group_stars_and_deletes_private_ones(
+async def test_account_deletion_anonymizes_group_stars_and_deletes_private_ones(
     services: Services, topics: list[Room]
 ) -> None:
     await win_round(topics[0], BEN)

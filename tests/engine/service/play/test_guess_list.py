@@ -37,7 +37,7 @@ async def test_each_counted_guess_is_listed_once_with_the_best_first(room: Room)
     ]
 
 
-async def test_only_marked_guesses_have_marks_and_stay_below_the_twenty_best(room: Room) -> None:
+async def test_guess_list_includes_hinted_guesses_outside_the_top_twenty(room: Room) -> None:
     await room.post("/newgame")
     await play(room, "efga efha egfa egha")
     for absent in permutations("efgh", 3):
@@ -48,7 +48,7 @@ async def test_only_marked_guesses_have_marks_and_stay_below_the_twenty_best(roo
     assert last.marks == (Mark.ABSENT, Mark.ABSENT, Mark.ABSENT, Mark.ELSEWHERE)
 
 
-async def test_tie_is_led_by_the_guess_that_the_board_crowns(room: Room) -> None:
+async def test_guess_list_breaks_ties_the_same_way_as_the_board(room: Room) -> None:
     await room.post("/newgame")
     room_id = (await room.round()).room
     await room.services.guesses.of(room_id).limit(room_id, ceiling=1)  # turns decide the order
@@ -58,7 +58,7 @@ async def test_tie_is_led_by_the_guess_that_the_board_crowns(room: Room) -> None
     assert (await ask(room)).guesses[0] == (await room.board()).best
 
 
-async def test_ignored_player_has_no_name(room: Room) -> None:
+async def test_guess_list_hides_name_of_ignored_player(room: Room) -> None:
     await room.post("/newgame")
     await send(room, "abef", BEN)
     await play(room, "aefg")
@@ -66,7 +66,7 @@ async def test_ignored_player_has_no_name(room: Room) -> None:
     assert [guess.name for guess in (await ask(room)).guesses] == ["👤", "Ana"]
 
 
-async def test_deleteme_reaches_a_waiting_list(room: Room) -> None:
+async def test_account_deletion_removes_name_from_unsent_guess_list(room: Room) -> None:
     await room.post("/newgame")
     await send(room, "abef", BEN)
     await play(room, "aefg")
@@ -76,7 +76,7 @@ async def test_deleteme_reaches_a_waiting_list(room: Room) -> None:
     assert [guess.name for guess in answer.guesses] == ["👤", "Ana"]
 
 
-async def test_daily_is_listed_only_in_the_private_chat(room: Room) -> None:
+async def test_daily_puzzle_guesses_are_listed_only_in_private_chat(room: Room) -> None:
     await play_from(room, ANA, wrong_guesses=2)
     assert await ask(room) == GuessList()
     answer = await ask(private_chat(room.services, ANA))
@@ -85,7 +85,7 @@ async def test_daily_is_listed_only_in_the_private_chat(room: Room) -> None:
     assert render_title(Renderer(), answer.day) in Renderer().render(answer)
 
 
-async def test_answer_says_if_there_is_nothing_to_show(
+async def test_empty_guess_list_gets_an_explanatory_reply(
     room: Room, pass_time: Callable[[int], None]
 ) -> None:
     assert Renderer().render(await ask(room)) == "There are no guesses to show."

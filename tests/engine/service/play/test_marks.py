@@ -15,7 +15,9 @@ from tests.support.databases import on_both
 TWO_IN_PLACE = (Mark.IN_PLACE, Mark.IN_PLACE, Mark.ABSENT, Mark.ABSENT)
 
 
-async def test_misses_count_across_batches_without_repeats_and_probes(room: Room) -> None:
+async def test_miss_count_spans_batches_and_excludes_duplicate_and_unranked_guesses(
+    room: Room,
+) -> None:
     await room.post("/newgame")
     await play(room, "abef aefg aefg abef")
     await play(room, "aefg aaee aegh")
@@ -43,7 +45,7 @@ async def test_misses_count_in_the_order_of_arrival_within_a_batch(room: Room) -
     assert [answer.guess.emoji for answer in announced] == [await spell(room, "abfe")]
 
 
-async def test_marked_guess_is_listed_once_although_it_was_sent_last(room: Room) -> None:
+async def test_hinted_guess_is_listed_once_even_if_it_is_the_latest(room: Room) -> None:
     await room.post("/newgame")
     room_id = (await room.round()).room
     await room.services.guesses.of(room_id).limit(room_id, ceiling=1)  # turns decide the order
@@ -57,7 +59,7 @@ async def test_marked_guess_is_listed_once_although_it_was_sent_last(room: Room)
 
 
 @on_both
-async def test_marked_guess_stays_visible_below_many_better_ones(
+async def test_hinted_guess_stays_visible_after_many_better_guesses(
     room: Room, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await room.post("/newgame")
@@ -80,7 +82,7 @@ async def test_marked_guess_stays_visible_below_many_better_ones(
 
 
 @pytest.mark.parametrize("guess", ["aehg", "gghh"], ids=["marks", "zero"])
-async def test_typed_guess_that_brings_a_clue_edits_the_board(room: Room, guess: str) -> None:
+async def test_typed_guess_that_produces_a_clue_updates_the_board(room: Room, guess: str) -> None:
     await room.post("/newgame")
     await play(room, "abef")
     edits = len(await room.messages(BoardUpdate))
@@ -90,7 +92,7 @@ async def test_typed_guess_that_brings_a_clue_edits_the_board(room: Room, guess:
     assert len(await room.messages(BoardUpdate)) == edits + 1
 
 
-async def test_marks_cost_no_statement(room: Room, statements: list[str]) -> None:
+async def test_hints_require_no_extra_sql_queries(room: Room, statements: list[str]) -> None:
     await room.post("/newgame")
     await play(room, "abef aefg")
     costs = []

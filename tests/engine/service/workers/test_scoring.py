@@ -50,7 +50,7 @@ async def test_guess_is_in_time_if_the_bot_received_it_before_the_deadline(room:
     assert {answer.outcome for answer in await room.messages(GuessResult)} == {"best", "late"}
 
 
-async def test_only_the_first_right_guess_wins_and_the_reveal_replaces_the_board(
+async def test_first_correct_guess_wins_and_round_over_message_replaces_board(
     room: Room,
 ) -> None:
     await room.post("/newgame")
@@ -65,7 +65,7 @@ async def test_only_the_first_right_guess_wins_and_the_reveal_replaces_the_board
     assert len(await room.messages(BoardUpdate)) == edits
 
 
-async def test_win_in_one_room_delays_no_board_of_another(room: Room) -> None:
+async def test_win_in_one_room_does_not_delay_boards_in_other_rooms(room: Room) -> None:
     other = Room(room.services, -1002)
     for each in (room, other):
         await each.post("/newgame")
@@ -75,7 +75,7 @@ async def test_win_in_one_room_delays_no_board_of_another(room: Room) -> None:
     assert len(await room.messages(BoardUpdate)) == edits + 1
 
 
-async def test_guesses_outside_the_chat_edit_the_board_and_are_posted_only_if_they_lead(
+async def test_button_and_mini_app_guesses_edit_board_and_are_posted_only_if_best(
     room: Room,
 ) -> None:
     services = room.services

@@ -27,7 +27,9 @@ def count_timed(services: Services, up_to_s: str = "+Inf") -> dict[str, float | 
     }
 
 
-async def test_starving_room_with_a_few_guesses_is_quiet(room: Room, pass_time: PassTime) -> None:
+async def test_starved_room_with_few_guesses_is_labeled_quiet(
+    room: Room, pass_time: PassTime
+) -> None:
     services = room.services
     flooding = Room(services, -1002)
     for each, count in ((room, 3), (flooding, 50)):
@@ -39,7 +41,7 @@ async def test_starving_room_with_a_few_guesses_is_quiet(room: Room, pass_time: 
     assert count_timed(services) == {"quiet": 3, "backlogged": 50}
 
 
-async def test_tail_of_a_flood_is_backlogged_in_any_process_and_partition(
+async def test_last_guesses_of_flood_are_labeled_backlogged_in_any_process_or_partition(
     redis_url: str, migrated_database_url: str
 ) -> None:
     settings = load_settings().model_copy(update={"partitions": 4})
@@ -58,7 +60,7 @@ async def test_tail_of_a_flood_is_backlogged_in_any_process_and_partition(
         assert count_timed(second) == {"quiet": 0, "backlogged": 1}
 
 
-async def test_room_is_quiet_again_after_its_backlog(room: Room, pass_time: PassTime) -> None:
+async def test_room_is_labeled_quiet_after_backlog_clears(room: Room, pass_time: PassTime) -> None:
     await room.post("/newgame")
     await send_guesses(room, 50)
     await score_all(room.services)
@@ -69,7 +71,7 @@ async def test_room_is_quiet_again_after_its_backlog(room: Room, pass_time: Pass
     assert count_timed(room.services) == {"quiet": 1, "backlogged": 50}
 
 
-async def test_guess_tapped_behind_a_flood_of_updates_is_backlogged(
+async def test_button_guess_delayed_by_update_flood_is_labeled_backlogged(
     room: Room, pass_time: PassTime
 ) -> None:
     services = room.services
@@ -86,7 +88,7 @@ async def test_guess_tapped_behind_a_flood_of_updates_is_backlogged(
     assert count_timed(services) == {"quiet": 0, "backlogged": 1}
 
 
-async def test_guesses_held_by_a_pause_are_backlogged(room: Room) -> None:
+async def test_guesses_delayed_by_pause_are_labeled_backlogged(room: Room) -> None:
     await room.post("/newgame")
     await send_guesses(room, 2)
     await room.post("/pause")
