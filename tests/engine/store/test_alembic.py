@@ -124,7 +124,7 @@ def test_sqlite_indexes_match_their_definitions(migrated_sqlite: str) -> None:
 
 
 @pytest.mark.slow
-async def test_common_commands_work_without_any_setup(project: Path) -> None:
+async def test_common_alembic_commands_work_without_setup(project: Path) -> None:
     versions = project / "migrations/versions"
     count = len(list(versions.glob("*.py")))
     for command in ("check", "history", "heads", "revision --autogenerate -m next"):
@@ -139,7 +139,7 @@ async def test_common_commands_work_without_any_setup(project: Path) -> None:
     ("command", "advice"),
     [("downgrade -1", "restore a backup"), ("upgrade head --sql", "without --sql")],
 )
-async def test_unsupported_command_gives_advice_in_one_line(
+async def test_unsupported_command_prints_one_line_hint(
     project: Path, migrated_database_url: str, command: str, advice: str
 ) -> None:
     result = await try_alembic(project, command, migrated_database_url)

@@ -63,7 +63,7 @@ def test_invalid_url_is_rejected_without_leaking_it(address: str) -> None:
 
 
 @pytest.mark.parametrize("host", ["/cloudsql/project:region:instance", "[::1]:5432,[::2]"])
-def test_colons_in_a_socket_path_or_an_ipv6_address_are_no_port(host: str) -> None:
+def test_colons_in_socket_path_or_ipv6_address_are_not_parsed_as_port(host: str) -> None:
     assert parse_database_url(f"postgresql://ana@/name?host={host}").query["host"] == host
 
 

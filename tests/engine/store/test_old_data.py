@@ -109,7 +109,7 @@ async def open_upgraded(
         yield opened
 
 
-async def test_open_round_keeps_its_best_guess_hints_and_zeros(
+async def test_migration_preserves_best_guess_and_clues_of_open_round(
     redis_url: str, database_url: str
 ) -> None:
     async with open_upgraded(redis_url, database_url, _OPEN_ROUND) as services:
@@ -121,7 +121,7 @@ async def test_open_round_keeps_its_best_guess_hints_and_zeros(
         assert "board_update" in body
 
 
-async def test_unsent_reveal_survives_and_votes_are_dropped(
+async def test_migration_keeps_unsent_round_over_message_and_drops_votes(
     redis_url: str, database_url: str
 ) -> None:
     bodies = {
@@ -137,7 +137,7 @@ async def test_unsent_reveal_survives_and_votes_are_dropped(
     assert "cracked it!" in Renderer().render(reveal.content)
 
 
-async def test_data_that_players_would_miss_survives(redis_url: str, database_url: str) -> None:
+async def test_migration_preserves_player_visible_data(redis_url: str, database_url: str) -> None:
     async with open_upgraded(redis_url, database_url, _LANGUAGES_AND_WINS) as services:
         assert await read_chosen_languages(services, [1, 2]) == ["ru", None]
         async with services.database.reading() as sql:
@@ -148,7 +148,7 @@ async def test_data_that_players_would_miss_survives(redis_url: str, database_ur
             assert room.commented_post is None
 
 
-async def test_leaderboards_of_topics_are_added_up(redis_url: str, database_url: str) -> None:
+async def test_migration_merges_topic_leaderboards(redis_url: str, database_url: str) -> None:
     upgrade = open_upgraded(redis_url, database_url, _TOPIC_LEADERBOARDS, revision="0012")
     async with upgrade as services, services.database.reading() as sql:
         rows = await sql.execute(text("SELECT player, chat, week, wins, stars FROM leaderboards"))
@@ -161,7 +161,7 @@ async def test_leaderboards_of_topics_are_added_up(redis_url: str, database_url:
         }
 
 
-async def test_membership_keeps_its_expiry(redis_url: str, database_url: str) -> None:
+async def test_migration_preserves_membership_expiry(redis_url: str, database_url: str) -> None:
     member = """
     INSERT INTO players (id, account_ref, name) VALUES ('ana', 1, 'Ana');
     INSERT INTO daily_members VALUES ('CHT00000000001', 'ana', 'ROM00000000001', 123)
@@ -172,7 +172,7 @@ async def test_membership_keeps_its_expiry(redis_url: str, database_url: str) ->
 
 
 @pytest.mark.parametrize("zone", ["UTC", "Asia/Tokyo"])
-async def test_only_groups_on_utc_count_as_having_no_zone(
+async def test_migration_marks_time_zone_as_unset_only_for_utc_groups(
     redis_url: str, database_url: str, zone: str
 ) -> None:
     script = f"UPDATE chats SET time_zone = '{zone}'"  # noqa: S608 - a constant

@@ -27,7 +27,7 @@ async def test_writer_waiting_for_another_process_does_not_block_the_event_loop(
     await theirs.close()
 
 
-async def test_a_cancelled_writer_leaves_no_lock(migrated_database_url: str) -> None:
+async def test_cancelled_writer_leaves_no_lock(migrated_database_url: str) -> None:
     database = Database(migrated_database_url)
     writer = asyncio.create_task(_write(database))
     await asyncio.sleep(0)
