@@ -5,7 +5,7 @@ import pytest
 from engine.batcher import Batcher
 
 
-async def test_one_tick_of_requests_forms_batches_with_ordered_results() -> None:
+async def test_requests_in_same_loop_iteration_are_batched_with_ordered_results() -> None:
     batches: list[list[int]] = []
 
     async def double(numbers: list[int]) -> list[int]:
