@@ -7,7 +7,7 @@ from demo.chat import draw
 from testbed.fake_telegram import Chat
 
 
-async def test_time_in_a_text_is_in_the_same_zone_as_the_messages_clock(group: Chat) -> None:
+async def test_inline_times_and_message_timestamps_use_same_time_zone(group: Chat) -> None:
     message = group.create_message(group.owner)
     message.html = render_time_of_day(message.sent_ms, "Pacific/Chatham")
 

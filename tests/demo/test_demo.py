@@ -184,7 +184,7 @@ async def check_other_sites_are_shut_out(url: str, telegram_url: str) -> None:
             assert policy.endswith("; frame-ancestors 'self'")
 
 
-async def test_demo_starts_shuts_other_sites_out_and_ends_when_its_bot_dies(
+async def test_demo_blocks_cross_site_requests_and_exits_when_bot_dies(
     tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
     """These checks share one demo, because its start takes seconds."""
@@ -198,7 +198,9 @@ async def test_demo_starts_shuts_other_sites_out_and_ends_when_its_bot_dies(
 
 
 @pytest.mark.slow
-async def test_visitor_plays_and_the_printed_command_finds_the_room(tmp_path: Path) -> None:
+async def test_visitor_can_play_and_find_the_room_with_the_suggested_command(
+    tmp_path: Path,
+) -> None:
     async with start_demo(tmp_path) as demo:
         async with open_page(await demo.read_url()) as page:
             await check_first_screen_explains_the_game_and_the_queues(page)
@@ -246,7 +248,7 @@ async def test_following_the_hints_logs_no_warning(
 
 
 @pytest.mark.slow
-async def test_mine_shows_a_guess_on_each_line(page: Page) -> None:
+async def test_my_guesses_popup_shows_one_guess_per_line(page: Page) -> None:
     emoji = await page.locator("#emoji button").all_text_contents()
     for each in emoji[:3]:
         await send(page, each * 4)
@@ -261,7 +263,7 @@ async def test_mine_shows_a_guess_on_each_line(page: Page) -> None:
 
 @pytest.mark.provokes_bug
 @pytest.mark.slow
-async def test_bug_in_the_demos_bot_is_shown_with_its_message(
+async def test_demo_bot_exception_is_shown_with_its_message(
     tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
     async with start_demo(tmp_path) as demo:
@@ -296,7 +298,7 @@ async def check_results_replace_illustrations(page: Page, remaining: list[str]) 
 
 
 @pytest.mark.slow
-async def test_your_guess_waits_behind_the_flood_with_fifo_and_overtakes_it_with_the_lanes(
+async def test_flood_delays_visitor_guess_with_fifo_but_not_with_fair_queue(
     page: Page,
 ) -> None:
     async def shorten_flood(route: Route) -> None:

@@ -27,7 +27,7 @@ _STORY = (
 )
 
 
-async def test_tour_tells_its_story_in_plain_text_and_ends_by_itself(tmp_path: Path) -> None:
+async def test_tour_prints_plain_text_and_exits(tmp_path: Path) -> None:
     async with start_demo(tmp_path, "--tour") as tour:
         await tour.wait_for_bot()
         output, _ = await tour.process.communicate()
