@@ -11,7 +11,7 @@ from testbed.waiting import TIMEOUT_S
 from tests.bot.running import RunBot
 
 
-async def test_update_is_delivered_by_the_first_poll_that_returns_it() -> None:
+async def test_delivery_time_is_recorded_at_first_poll_that_returns_the_update() -> None:
     telegram = FakeTelegram()
     chat = telegram.supergroup("Room", telegram.user("Admin"))
     deliveries = Deliveries(telegram)

@@ -2,7 +2,7 @@ from loadtest.flood import Offer, Response, summarize_offers, summarize_response
 from loadtest.measurements import Flood
 
 
-def test_every_offer_is_scored_refused_or_waiting() -> None:
+def test_every_sent_guess_is_counted_as_scored_rejected_or_waiting() -> None:
     offers = [
         Offer(0, 1, scored_s=1, is_garbled=True),
         Offer(8, 2, scored_s=12),
@@ -21,11 +21,11 @@ def test_every_offer_is_scored_refused_or_waiting() -> None:
     )
 
 
-def test_miniapp_requests_without_a_response_are_waiting() -> None:
+def test_miniapp_requests_without_response_are_counted_as_waiting() -> None:
     flood = summarize_responses(5, [Response(200, 30), Response(429, 1), Response(409, 1)])
     assert flood.describe() == "1 of 5 scored, 2 refused, 2 waiting, p95 30 ms"
 
 
-def test_refusals_of_the_miniapp_are_no_fault_of_the_generator() -> None:
+def test_miniapp_rejections_are_not_counted_as_load_generator_errors() -> None:
     statuses = [0, 200, 401, 409, 429, 503]
     assert [status for status in statuses if Response(status, 1).is_miss] == [0, 401]
