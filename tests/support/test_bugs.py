@@ -65,7 +65,7 @@ def test_on_purpose(bug):
 """
 
 
-def test_logged_bug_fails_its_test_at_once_and_an_outage_does_not(tmp_path: Path) -> None:
+def test_logged_bug_fails_test_immediately_but_logged_outage_does_not(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(TESTS)
     options = ["--disable-plugin-autoload", "-p", "asyncio", "-p", "tests.support.bugs"]
     done = subprocess.run(
