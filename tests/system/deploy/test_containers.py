@@ -40,7 +40,7 @@ def test_compose_file_is_valid() -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_bots_and_workers_start_once_servers_answer_and_the_database_is_migrated() -> None:
+def test_bots_and_workers_start_after_servers_are_healthy_and_migrated() -> None:
     for name in ("bot", "worker"):
         assert {other: how["condition"] for other, how in SERVICES[name]["depends_on"].items()} == {
             "migrate": "service_completed_successfully",
@@ -50,13 +50,13 @@ def test_bots_and_workers_start_once_servers_answer_and_the_database_is_migrated
     assert all("healthcheck" in SERVICES[name] for name in ("bot", "worker", "valkey", "postgres"))
 
 
-def test_only_the_profile_https_listens_outside_the_host() -> None:
+def test_only_https_profile_exposes_public_ports() -> None:
     for service in SERVICES.values():
         for port in service.get("ports", ()):
             assert port.startswith("127.0.0.1:") or service["profiles"] == ["https"]
 
 
-def test_grafana_has_no_admin_with_a_public_password() -> None:
+def test_grafana_default_admin_account_is_disabled() -> None:
     settings = SERVICES["grafana"]["environment"]
     assert settings["GF_SECURITY_DISABLE_INITIAL_ADMIN_CREATION"] == "true"
     # The volume of an older installation still has that admin.
@@ -109,7 +109,7 @@ def test_valkey_is_as_durable_as_the_embedded_server(tmp_path: Path) -> None:
     assert f"/valkey-server-{major}.{minor}." in VALKEY.lock.read_text()
 
 
-def test_example_has_only_known_settings_and_no_secrets() -> None:
+def test_env_example_has_only_known_settings_and_no_secrets() -> None:
     example = dict(
         re.findall(r"^#?([A-Z_]+)=(.*)$", (ROOT / ".env.example").read_text(), re.MULTILINE)
     )
@@ -117,7 +117,7 @@ def test_example_has_only_known_settings_and_no_secrets() -> None:
     assert set(example.values()) == {""}
 
 
-def test_the_docs_list_every_setting_with_its_default() -> None:
+def test_docs_list_every_setting_with_its_default() -> None:
     rows = re.findall(
         r"^\| `([A-Z_]+)` \| (.*?) *\|", (ROOT / "docs/configuration.md").read_text(), re.MULTILINE
     )

@@ -76,7 +76,7 @@ async def test_second_host_is_used_if_the_first_is_down(pooler: str) -> None:
 
 
 @on_empty_postgres
-async def test_owner_without_superuser_rights_migrates(
+async def test_database_owner_can_migrate_without_superuser_rights(
     postgres: PostgresServer, database_url: str
 ) -> None:
     name = make_url(database_url).database
@@ -85,7 +85,7 @@ async def test_owner_without_superuser_rights_migrates(
 
 
 @on_empty_postgres
-async def test_pasted_url_migrates_through_a_pooler_and_warns_of_channel_binding(
+async def test_provider_url_migrates_through_pooler_and_warns_about_channel_binding(
     pooler: str, database_url: str, certificate: Certificate
 ) -> None:
     name = make_url(database_url).database
@@ -129,7 +129,9 @@ async def test_concurrent_statements_share_the_sessions_of_a_pooler(pooler: str)
     await database.close()
 
 
-async def test_timeouts_apply_behind_a_pooler_and_stay_out_of_shared_sessions(pooler: str) -> None:
+async def test_timeouts_apply_behind_pooler_without_leaking_into_shared_sessions(
+    pooler: str,
+) -> None:
     database = Database(f"{pooler}/postgres")
     async with database.transaction() as sql:
         assert (await sql.execute(SHOW_TIMEOUT)).scalar() == "750ms"
@@ -138,7 +140,7 @@ async def test_timeouts_apply_behind_a_pooler_and_stay_out_of_shared_sessions(po
     await database.close()
 
 
-async def test_direct_connection_keeps_its_settings_and_statements(
+async def test_direct_connection_keeps_session_settings_and_prepared_statements(
     postgres: PostgresServer,
 ) -> None:
     database = Database(postgres.url("postgres"))
@@ -157,7 +159,7 @@ async def test_direct_connection_keeps_its_settings_and_statements(
         ("127.0.0.1", "sslmode=verify-full&sslrootcert={file}"),
     ],
 )
-async def test_unverified_certificate_is_refused_with_its_fix(
+async def test_unverified_certificate_is_rejected_with_suggested_fix(
     pooler: str, certificate: Certificate, host: str, options: str
 ) -> None:
     url = f"{pooler}/postgres?{options}".format(file=certificate.file)
@@ -165,6 +167,6 @@ async def test_unverified_certificate_is_refused_with_its_fix(
         await start(url.replace("localhost", host))
 
 
-async def test_option_that_the_pooler_refuses_is_named(pooler: str) -> None:
+async def test_error_identifies_option_rejected_by_pooler(pooler: str) -> None:
     with pytest.raises(ProgramError, match="remove it from DATABASE_URL"):
         await start(f"{pooler}/postgres?sslmode=require&options=-cwork_mem%3D1MB")

@@ -65,7 +65,7 @@ async def start(url: str) -> None:
         pass
 
 
-async def test_round_is_played_by_a_restricted_user(
+async def test_round_can_be_played_with_restricted_acl_user(
     run_bot: RunBot, redis: Redis, group: Chat, ana: User
 ) -> None:
     await redis.acl_log_reset()
@@ -89,7 +89,7 @@ async def test_round_is_played_by_a_restricted_user(
         "resetkeys ~emq:* ~{codemojex}:*",
     ],
 )
-async def test_missing_permission_is_refused_with_the_rules_to_set(
+async def test_missing_permission_error_lists_required_acl_rules(
     add_user: AddUser, missing: str
 ) -> None:
     url = await add_user(f"{RULES} {missing}")
@@ -97,7 +97,7 @@ async def test_missing_permission_is_refused_with_the_rules_to_set(
         await start(url)
 
 
-async def test_renamed_command_is_named(tmp_path: Path) -> None:
+async def test_error_identifies_renamed_redis_command(tmp_path: Path) -> None:
     with (
         EmbeddedValkey(tmp_path, options={"rename-command INFO": "HIDDEN"}) as server,
         pytest.raises(ProgramError, match=r"REDIS_URL lacks a command.*'INFO'"),
@@ -106,7 +106,7 @@ async def test_renamed_command_is_named(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("option", ["ssl_ca_certs={file}", "ssl_cert_reqs=none"])
-async def test_private_certificate_is_refused_until_the_suggested_option_is_set(
+async def test_private_certificate_is_rejected_until_the_suggested_option_is_set(
     tls_url: str, certificate: Certificate, option: str
 ) -> None:
     with pytest.raises(ProgramError, match=option.partition("=")[0]):
@@ -121,7 +121,7 @@ async def test_valkey_scheme_is_accepted(tls_url: str, monkeypatch: pytest.Monke
     assert url.get_secret_value() == tls_url
 
 
-async def test_server_with_an_empty_info_runs_and_has_its_limits_restored_periodically(
+async def test_limits_are_restored_periodically_if_server_info_is_empty(
     redis_url: str,
     migrated_database_url: str,
     monkeypatch: pytest.MonkeyPatch,

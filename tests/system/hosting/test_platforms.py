@@ -16,7 +16,7 @@ from tests.bot.running import RunBot
 pytestmark = pytest.mark.slow
 
 
-def test_port_is_the_default_address(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_port_variable_sets_default_listen_address(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PORT", "10000")
     assert load_settings().listen == "0.0.0.0:10000"
     monkeypatch.setenv("CODEMOJEX_LISTEN", "127.0.0.1:8080")
@@ -27,7 +27,7 @@ def test_port_is_the_default_address(monkeypatch: pytest.MonkeyPatch) -> None:
     ("variable", "value"),
     [("CODEMOJEX_DATA_DIR", "/volume"), ("DATABASE_URL", "postgresql://db/game")],
 )
-def test_discarded_disk_is_refused_until_the_data_has_another_place(
+def test_ephemeral_disk_is_rejected_until_persistent_storage_is_configured(
     monkeypatch: pytest.MonkeyPatch, variable: str, value: str
 ) -> None:
     monkeypatch.setenv("RENDER", "true")

@@ -131,7 +131,7 @@ async def test_documented_nginx_site_logs_no_credentials_and_passes_only_webhook
 
 
 @pytest.mark.parametrize("upstream_path", ["/", ""], ids=["prefix removed", "prefix kept"])
-async def test_webhook_and_event_stream_work_below_a_path_of_nginx(
+async def test_webhook_and_event_stream_work_behind_nginx_path_prefix(
     run_bot: RunBot, telegram: FakeTelegram, group: Chat, ana: User, upstream_path: str
 ) -> None:
     telegram.has_mini_app = True
@@ -157,7 +157,7 @@ async def test_webhook_and_event_stream_work_below_a_path_of_nginx(
                     pytest.fail(f"the stream ended with status {stream.status_code}")
 
 
-async def test_event_streams_get_through_a_caddy_that_compresses(
+async def test_event_streams_work_behind_caddy_with_compression(
     run_bot: RunBot, telegram: FakeTelegram, group: Chat, ana: User
 ) -> None:
     port = reserve_port()
@@ -207,7 +207,7 @@ async def test_https_proxy_overrides_all_proxy_and_is_retried_while_it_is_down(
         await call_get_me(telegram)
 
 
-async def test_no_proxy_bypasses_the_proxy(
+async def test_no_proxy_variable_bypasses_the_proxy(
     telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("ALL_PROXY", "socks5://127.0.0.1:1")
@@ -224,7 +224,7 @@ async def test_no_proxy_bypasses_the_proxy(
         "http://bot:12/hunter2@host:1",
     ],
 )
-async def test_unusable_proxy_is_refused_without_its_password(
+async def test_invalid_proxy_is_rejected_without_leaking_its_password(
     telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch, proxy: str
 ) -> None:
     monkeypatch.setenv("ALL_PROXY", proxy)

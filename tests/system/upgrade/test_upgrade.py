@@ -76,7 +76,9 @@ async def upgraded(redis: Any, redis_url: str, database_url: str) -> AsyncIterat
 
 
 @pytest.mark.parametrize("no_post", ["null", "0"])
-async def test_each_kind_of_unsent_message_is_read(upgraded: Services, no_post: str) -> None:
+async def test_unsent_messages_from_previous_release_are_readable(
+    upgraded: Services, no_post: str
+) -> None:
     body = sa.func.replace(outbox.c.body, '"commented_post":null', f'"commented_post":{no_post}')
     async with upgraded.database.transaction() as sql:
         await sql.execute(sa.update(outbox).values(body=body))
@@ -89,7 +91,7 @@ async def test_each_kind_of_unsent_message_is_read(upgraded: Services, no_post: 
     assert reveal.week_leaders == top.all_time == (Winner(1, "Ana", 3),)
 
 
-async def test_updates_guesses_and_a_draft_finish_a_round_and_a_pause_still_holds(
+async def test_queued_work_drafts_and_pauses_survive_upgrade(
     upgraded: Services, telegram: FakeTelegram
 ) -> None:
     room = Room(upgraded, _SAMPLES["comments"]["chat_ref"])
@@ -164,7 +166,7 @@ async def test_old_results_card_is_still_due_for_an_edit(upgraded: Services) -> 
     assert cards.StaleCard(room.chat, CARD_DAY) in stale
 
 
-async def test_next_samples_will_have_each_kind_of_message(services: Services) -> None:
+async def test_upgrade_sample_recorder_covers_every_message_type(services: Services) -> None:
     await leave_messages_and_a_paused_guess(services)
     kinds = {message.content.kind for message in await unsent(services)}
     assert kinds == set(Message.classes_by_kind), "send each new kind of message in record.py"
