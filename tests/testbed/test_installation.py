@@ -22,7 +22,7 @@ asyncio.run(installation.start("bot"))
 """
 
 
-async def test_process_that_is_still_starting_ends_when_its_owner_is_killed(tmp_path: Path) -> None:
+async def test_starting_process_exits_when_its_parent_is_killed(tmp_path: Path) -> None:
     log = tmp_path / "bot.log"
     owner = await asyncio.create_subprocess_exec(
         sys.executable,

@@ -21,7 +21,7 @@ def keyboard(*labels: str, **button: Any) -> InlineKeyboardMarkup:
     )
 
 
-async def test_a_bot_answers_a_message_and_a_press(
+async def test_bot_can_reply_to_message_and_button_press(
     telegram: FakeTelegram, bot: Bot, room: Chat, ana: User, ben: User
 ) -> None:
     await room.send(ana, "🍎 /newgame now")
@@ -104,7 +104,7 @@ async def test_invalid_messages_are_rejected(
     )
 
 
-async def test_a_reply_in_another_chat_or_topic_fails_the_test(
+async def test_reply_in_another_chat_or_topic_fails_the_test(
     telegram: FakeTelegram, bot: Bot, ana: User
 ) -> None:
     forum, other = (
@@ -128,7 +128,7 @@ async def test_a_reply_in_another_chat_or_topic_fails_the_test(
         await bot.send_message(forum.id, "x", message_thread_id=topic)
 
 
-async def test_an_edit_that_changes_nothing_and_late_answers_are_refused(
+async def test_unchanged_edit_and_late_callback_answer_are_rejected(
     bot: Bot, room: Chat, ana: User
 ) -> None:
     sent = await bot.send_message(room.id, "x", reply_markup=keyboard("a"))
@@ -170,7 +170,7 @@ async def test_one_call_after_a_kick_or_block_is_tolerated(
 @pytest.mark.parametrize(
     "notices", [["migrate_to_chat_id", "migrate_from_chat_id"], ["migrate_from_chat_id"], []]
 )
-async def test_a_group_becomes_a_supergroup(
+async def test_group_can_migrate_to_supergroup(
     telegram: FakeTelegram, bot: Bot, ana: User, notices: list[str]
 ) -> None:
     group = telegram.group("Small", ana)
@@ -237,7 +237,7 @@ async def test_group_allows_20_messages_and_edits_per_minute() -> None:
         assert telegram.problems == ["Room: over 20 calls in 60000 ms"]
 
 
-async def test_slow_mode_refuses_a_second_message_but_no_edit(bot: Bot, room: Chat) -> None:
+async def test_slow_mode_rejects_second_message_but_allows_edits(bot: Bot, room: Chat) -> None:
     room.slow_mode_s = 60
     sent = await bot.send_message(room.id, "first")
     await bot.edit_message_text("edited", room.id, sent.message_id)
@@ -249,7 +249,7 @@ async def test_slow_mode_refuses_a_second_message_but_no_edit(bot: Bot, room: Ch
     ("limit", "waits_s"),
     [(GlobalLimit.NONE, set()), (GlobalLimit.REFUSE, {1}), (GlobalLimit.BAN, {10})],
 )
-async def test_global_limit_refuses_calls_beyond_30_a_second(
+async def test_global_limit_rejects_calls_over_30_per_second(
     telegram: FakeTelegram, ana: User, limit: GlobalLimit, waits_s: set[int]
 ) -> None:
     telegram.limits.global_limit = limit
@@ -261,7 +261,9 @@ async def test_global_limit_refuses_calls_beyond_30_a_second(
     assert {refusal.parameters["retry_after"] for refusal in refusals} == waits_s
 
 
-async def test_global_limit_can_hold_calls_instead(telegram: FakeTelegram, ana: User) -> None:
+async def test_global_limit_can_delay_calls_instead_of_rejecting_them(
+    telegram: FakeTelegram, ana: User
+) -> None:
     telegram.limits.global_limit = GlobalLimit.HOLD
     chats = [telegram.supergroup("Room", ana) for _ in range(31)]
     started_s = time.monotonic()
@@ -299,7 +301,7 @@ async def test_call_with_a_delayed_response_takes_effect(
     await bot.send_message(room.id, "it is over")
 
 
-async def test_dripping_response_arrives_in_pieces(telegram: FakeTelegram) -> None:
+async def test_slow_response_arrives_in_chunks(telegram: FakeTelegram) -> None:
     telegram.faults.append(Fault(drip_ms=1))
     url = f"{telegram.url}/bot{telegram.token}/getMe"
     async with open_http() as http, http.stream("POST", url) as response:

@@ -111,7 +111,9 @@ async def test_each_chat_has_one_message_in_flight_without_blocking_presses(
     assert Counter(receiver.posts) == {("s-1", "Room"): 2, ("s-1", "Other"): 2, ("s-1", "press"): 1}
 
 
-async def test_call_takes_a_round_trip_and_acts_halfway(telegram: FakeTelegram, bot: Bot) -> None:
+async def test_simulated_latency_is_split_between_request_and_response(
+    telegram: FakeTelegram, bot: Bot
+) -> None:
     telegram.round_trip_ms = 200
     times_s = [time.monotonic()]
     telegram.on_call = lambda _: times_s.append(time.monotonic())
@@ -122,7 +124,7 @@ async def test_call_takes_a_round_trip_and_acts_halfway(telegram: FakeTelegram, 
     assert answered_s - handled_s > 0.09
 
 
-async def test_each_post_of_a_chat_takes_a_round_trip(
+async def test_each_webhook_request_for_a_chat_takes_one_round_trip(
     telegram: FakeTelegram, receiver: Receiver, room: Chat, ana: User
 ) -> None:
     telegram.round_trip_ms = 100

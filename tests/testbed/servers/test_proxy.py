@@ -11,7 +11,7 @@ from testbed.servers.proxy import Proxy
 from testbed.waiting import wait_until
 
 
-async def test_proxy_cuts_refuses_and_stalls_connections(redis: Redis, redis_url: str) -> None:
+async def test_proxy_can_reset_refuse_and_stall_connections(redis: Redis, redis_url: str) -> None:
     async with (
         Proxy(Path(redis_url.removeprefix("unix://"))) as proxy,
         Redis(
