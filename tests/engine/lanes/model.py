@@ -152,11 +152,11 @@ class Model:
             if not self._max_attempts:
                 self._return_to_turn(lease, now)
             elif may_keep_turn and count == 0:
-                self._write_note(lease[14:28], 1, "its lease expired")
+                self._write_note(lease[14:28], 1, "lease expired")
                 self.failures += 1
                 self._return_to_turn(lease, now)
             else:
-                self._fail(lease[:28], "its lease expired", now, spare_attempts=spare_attempts)
+                self._fail(lease[:28], "lease expired", now, spare_attempts=spare_attempts)
         self._join([lease[:14] for lease in expired], now)
 
     def complete(self, jobs: Iterable[Job], now: int) -> None:

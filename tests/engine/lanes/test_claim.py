@@ -132,7 +132,7 @@ async def test_audit_removes_in_flight_exclusive_group_from_the_ring(redis: Redi
     lanes = await _fill(redis, groups=1, each=10, jobs_per_cycle=2)
     await lanes.claim(96, 60_000)
     await redis.rpush(f"{BASE}ring", room(0))
-    assert await lanes.audit(repair=True) == [f"the ring has {room(0)} 1 times, not 0"]
+    assert await lanes.audit(repair=True) == [f"ring count for {room(0)} is 1, expected 0"]
     assert await lanes.claim(96, 60_000) == []
 
 
@@ -213,7 +213,7 @@ async def test_audit_finds_and_repairs_manual_edits(lanes: Lanes, redis: Redis) 
     await redis.zpopmin(f"{BASE}g:{room(3)}:pending")
     await redis.hdel(f"{BASE}jobs", job(29))
     await redis.set(f"{BASE}held", "foreign")
-    assert await lanes.audit() == ["held is a string, not a zset"]
+    assert await lanes.audit() == ["held has type string, expected zset"]
     assert len(await lanes.audit(repair=True)) == 7
     assert await lanes.audit() == []
     assert sum([len(await lanes.claim(5, 60_000)) for _ in range(10)]) == 26

@@ -57,7 +57,7 @@ async def test_schema_version_mismatch_is_reported_and_changes_nothing(database_
     ],
 )
 def test_invalid_url_is_rejected_without_leaking_it(address: str) -> None:
-    with pytest.raises(ValueError, match="write it as") as refused:
+    with pytest.raises(ValueError, match="expected postgresql://") as refused:
         parse_database_url(address)
     assert "secret" not in str(refused.value)
 
