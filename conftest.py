@@ -1,4 +1,4 @@
-"""Explains a missing installation, before the fixtures in ``tests`` fail to import the project."""
+"""Fail early with a clear error if the project is not installed."""
 
 from importlib.metadata import distributions
 

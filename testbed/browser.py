@@ -15,7 +15,7 @@ from testbed.waiting import TIMEOUT_S
 
 PHONE: Final[dict[str, Any]] = {"viewport": {"width": 390, "height": 844}, "has_touch": True}
 _ARGUMENTS: Final = ["--disable-gpu", "--disable-software-rasterizer"]
-"""Emulating a graphics card costs CPU time."""
+"""Disable GPU emulation to save CPU time."""
 
 
 @asynccontextmanager
@@ -67,7 +67,7 @@ class MiniAppPlayer:
         await self.tap(*buttons)
         await self.page.locator("#guess").tap()
         score = self.page.locator("output", has_text="%")
-        end = self.page.locator("body[data-state=over]")  # it hides the score of the right guess
+        end = self.page.locator("body[data-state=over]")  # shown instead of a score after a win
         await expect(score.or_(end).first).to_be_attached()
         return " ".join((await self.page.locator("output").inner_text()).split())
 

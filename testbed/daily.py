@@ -1,4 +1,4 @@
-"""Solves the daily in a simulated private chat."""
+"""Helpers for solving the daily puzzle in a simulated private chat."""
 
 from itertools import islice, permutations
 

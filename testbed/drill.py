@@ -1,4 +1,4 @@
-"""Lets chats play while a slot moves or a primary fails, and measures their waits."""
+"""Failover drill: measures reply latency during a slot migration or a primary failure."""
 
 from __future__ import annotations
 
@@ -70,9 +70,9 @@ class Drill:
         self._players = players
 
     async def play_through(self, trouble: Callable[[], None]) -> float:
-        """Inject a fault while all chats guess. Returns the longest wait in seconds.
+        """Inject a fault while all chats are guessing, and return the maximum latency in seconds.
 
-        Fails unless each guess was answered, and counted once.
+        Fails unless every guess got a reply and was counted exactly once.
         """
         stop = asyncio.Event()
         async with asyncio.TaskGroup() as group:
@@ -98,7 +98,7 @@ class Drill:
         assert "I've deleted your name" in await asyncio.wait_for(press.answer, TIMEOUT_S)
 
     async def _wait_for_answers(self) -> None:
-        """Wait until each chat has got three more answers."""
+        """Wait until each chat has received three more replies."""
         goals = {player: len(player.answered) + 3 for player in self._players}
 
         def is_reached() -> bool:
@@ -122,7 +122,7 @@ async def _tap_two_emoji(chat: Chat, user: User) -> None:
 
 
 class _Player:
-    """The only player of a group. ``answered`` has the request IDs of the answered guesses."""
+    """The only player in a group. ``answered`` lists the request IDs that got a reply."""
 
     def __init__(self, telegram: FakeTelegram, number: int) -> None:
         self._user = telegram.user(f"Player {number}")
@@ -138,7 +138,7 @@ class _Player:
         self._wrong_guesses = (row for row in rows if row != secret)
 
     async def play(self, stop: asyncio.Event) -> float:
-        """Guess again after each answer, until ``stop``. Returns the longest wait in seconds."""
+        """Send guesses one at a time until ``stop``. Return the maximum latency in seconds."""
         longest_s = 0.0
         while not stop.is_set():
             guess = next(self._wrong_guesses)

@@ -1,6 +1,6 @@
-"""One FIFO queue in place of the lanes: the control of the load test and of the demo.
+"""A single FIFO queue, used as the baseline for fair queuing in the load test and the demo.
 
-It is a patch, so no setting of the product can turn it on.
+It is applied by monkeypatching, so it can't be enabled by a production setting.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -15,13 +15,13 @@ FIFO_GROUP: Final = "ROM00000000001"
 
 
 class FifoLanes(Lanes):
-    """Lanes with a switch. While it is on, all new jobs go into one lane without a cap.
+    """A queue with an optional FIFO mode, in which all new jobs go into one uncapped lane.
 
-    The switch is a key in Redis, so it works at once in every process.
+    The mode is stored in Redis, so a change applies immediately in every process.
     """
 
     async def switch(self, *, is_fifo: bool) -> None:
-        """Waiting jobs stay where they are, and can still be claimed."""
+        """Turn FIFO mode on or off. Jobs that are already queued can still be claimed."""
         await self.server.run(("SET", f"{self._prefix}fifo", int(is_fifo)))
 
     async def is_fifo(self) -> bool:

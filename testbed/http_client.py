@@ -7,4 +7,4 @@ from typing import Final
 import httpx
 
 open_http: Final = partial(httpx.AsyncClient, verify=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
-"""It trusts no certificate. Our servers speak plain HTTP, and loading certificates takes 0.1 s."""
+"""Skips loading CA certificates, which takes 0.1 s, because the test servers use plain HTTP."""

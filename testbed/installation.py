@@ -29,7 +29,7 @@ class Installation:
 
     Args:
         home: the directory for data and logs.
-        is_durable: whether the servers write to disk before they answer. Needed to kill them.
+        is_durable: whether the servers fsync before responding. Required for crash tests.
     """
 
     def __init__(self, home: Path, *, is_durable: bool = True) -> None:
@@ -167,6 +167,6 @@ def find_baseline_python() -> str | None:
 
 
 def choose_webhook_settings() -> dict[str, str]:
-    """Return the settings of a bot that gets its updates at a free port."""
+    """Return the settings for a bot with a webhook on a free port."""
     address = f"127.0.0.1:{reserve_port()}"
     return {"CODEMOJEX_LISTEN": address, "CODEMOJEX_PUBLIC_URL": f"http://{address}"}

@@ -35,7 +35,7 @@ class KnownRound:
 
 
 async def read_known_round(database: Database, chat: Chat) -> KnownRound:
-    """Read a chat's open round. It names its columns, because a baseline has an older schema."""
+    """Read the open round, selecting explicit columns because a baseline has an older schema."""
     query = (
         select(rounds.c.id, rounds.c.theme, rounds.c.keyboard, rounds.c.secret)
         .select_from(rounds.join(rooms).join(chats))

@@ -1,4 +1,4 @@
-"""A room without Telegram. Guesses are scored on demand, and answers are read from the outbox."""
+"""A test room without Telegram: guesses are scored on demand and replies read from the outbox."""
 
 from collections.abc import Awaitable, Iterator, Sequence
 from itertools import count
@@ -143,7 +143,7 @@ async def score_all(services: Services) -> int:
 
 
 async def unsent(services: Services) -> list[OutgoingMessage]:
-    """The outbox."""
+    """Return the unsent messages in the outbox."""
     async with services.database.reading() as sql:
         ids = (
             (await sql.execute(select(outbox.c.id).order_by(outbox.c.created_ms, outbox.c.id)))
@@ -164,7 +164,7 @@ class SilentMessenger:
         return Sent(messages)
 
     async def finish_board_swap(self, *_: object, **__: object) -> None:
-        """No board is recorded."""
+        """Do nothing, because this messenger never posts a board."""
 
     def answer_press(self, *_: object) -> None:
-        """There are no buttons."""
+        """Do nothing, because there is no callback query to answer."""

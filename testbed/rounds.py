@@ -38,12 +38,12 @@ async def start_round(
 
 
 def is_board(text: str) -> bool:
-    """Whether a text is the board of a round or a daily, in any language and also when paused."""
+    """Return whether ``text`` is a round or daily puzzle board, in any language or pause state."""
     return _BOARD_TITLE.match(text) is not None
 
 
 def find_round_id(message: Message) -> RoundId | None:
-    """Return the round of a board with keys, or None for any other message."""
+    """Return the round ID of a board with emoji buttons, or None for any other message."""
     if not message.keyboard:
         return None
     action = callback_data.decode(message.keyboard[0][0].get("callback_data", ""))
@@ -62,7 +62,7 @@ async def wait_for_score(chat: Chat, count: int = 1) -> Message:
 
 
 def list_keys(board: Message) -> list[str]:
-    """Return the emoji on a board's keys, without their signs."""
+    """Return the emoji on the board buttons, without the ruled-out and in-code suffixes."""
     keys = takewhile(lambda label: label != "⌫", board.labels)
     return [key.rstrip(RULED_OUT_SIGN + IN_CODE_SIGN) for key in keys]
 

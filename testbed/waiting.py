@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Final, TypeVar, overload
 
 TIMEOUT_S: Final = 30
-"""Long enough for a busy machine. Limits on speed belong in the benchmarks."""
+"""Generous enough for a busy machine. Performance is checked by the benchmarks."""
 
 _MAX_BACKOFF_MS: Final = 20
 _T = TypeVar("_T")

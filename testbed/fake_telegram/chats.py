@@ -229,7 +229,7 @@ class Chat:
         # Supergroups have their own message IDs. Private chats and basic groups share theirs.
         self._message_ids = telegram.shared_message_ids
         if kind in {"supergroup", "channel"}:
-            # A range of its own, so that a reply in the wrong chat is noticed.
+            # Use a distinct ID range per chat, so that replies sent to the wrong chat are detected.
             self._message_ids = itertools.count(2 + next(ids) % 20_000 * 100_000)
         self.fields: Json = {"id": chat_id, "type": kind}
         if kind == "private":
@@ -316,7 +316,7 @@ class Chat:
     ) -> Press:
         """Press a button by its label, or a removed button by its callback data.
 
-        The label may leave out the last character, such as the sign on a key.
+        The label may leave out the last character, such as the ✓ on an emoji button.
         With ``is_expired``, the query can no longer be answered. With ``is_old``, the query has
         only a stub of the message. Without ``has_message``, it has no message at all.
         With ``is_inline``, it has only the ID of an inline message.
@@ -378,7 +378,7 @@ class Chat:
         old = self.members.get(user.id) or Member(user, "left")
         self.members[user.id] = Member(user, status, old.is_seen)
         if user is self.telegram.bot and status == "administrator" and self.slow_mode_s:
-            self.telegram.limits.refuse(self.id, retry_after_s=0)  # ends the 429 of slow mode
+            self.telegram.limits.refuse(self.id, retry_after_s=0)  # admins bypass slow mode
         content = {
             "chat": self.fields,
             "from": self.owner.to_dict(),
@@ -400,7 +400,7 @@ class Chat:
         self.successor = successor = self.telegram.supergroup(self.title, self.owner)
         successor.members = self.members.copy()
         bot = successor.members.pop(self.telegram.bot.id)
-        await successor.set_status(bot.user, bot.status)  # an update about joining comes first
+        await successor.set_status(bot.user, bot.status)  # the join update is sent first
         for notice in notices:
             chat, other = (self, successor) if notice == "migrate_to_chat_id" else (successor, self)
             await chat.send_service(self.owner, {notice: other.id})

@@ -24,15 +24,15 @@ _IN_FLIGHT_MS: Final = 50
 
 
 class GlobalLimit(Enum):
-    """What happens to a call beyond the global rate. We don't know which of these Telegram does."""
+    """How calls over the global rate limit are handled. Telegram's real behaviour is unknown."""
 
     NONE = auto()
     REFUSE = auto()
-    """It gets a 429."""
+    """Reject the call with HTTP 429."""
     BAN = auto()
     """All calls get a 429 for ten seconds."""
     HOLD = auto()
-    """It waits for up to 8 s without a 429, as in Telegram's own Bot API server."""
+    """Delay the call by up to 8 s without a 429, like the official Bot API server."""
 
 
 class RateLimits:

@@ -110,7 +110,7 @@ class Server:
         if token != self._telegram.token:
             raise ApiError(401, "Unauthorized")
         if fault.retry_after_s:
-            is_read = method.startswith("get")  # its 429 doesn't block the chat's messages
+            is_read = method.startswith("get")  # a 429 on a read doesn't block messages
             chat_id = 0 if is_read else int(parameters.get("chat_id", 0))
             raise self._telegram.limits.refuse(chat_id, fault.retry_after_s)
         if fault.status:

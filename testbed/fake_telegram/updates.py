@@ -100,7 +100,7 @@ class UpdateQueue:
             self._waiting_poll.set_exception(ApiError(409, f"Conflict: {reason}"))
 
     async def set_webhook(self, webhook: Webhook | None) -> None:
-        """Post all unacknowledged and new updates to a webhook, or to none."""
+        """Deliver pending and future updates to ``webhook``. None removes the webhook."""
         self.end_poll("terminated by setWebhook request")
         if self.webhook is not None:
             await self.webhook.close()
@@ -115,5 +115,5 @@ class UpdateQueue:
 
     async def wait_until_acknowledged(self) -> None:
         """Return once the bot has acknowledged everything."""
-        while self._updates:  # noqa: ASYNC110 - an event for it would cost each update
+        while self._updates:  # noqa: ASYNC110 - an event would add overhead to each update
             await asyncio.sleep(0.002)

@@ -114,7 +114,7 @@ class Cluster:
         return str(self.execute(port, "CLUSTER", "NODES")).count("master") == len(self._nodes)
 
     def _knows_all_roles(self, port: int) -> bool:
-        """Whether a node serves, has its primary's data, and knows which nodes are replicas."""
+        """Return whether a node is healthy, in sync with its primary, and knows all node roles."""
         if "cluster_state:ok" not in self.execute(port, "CLUSTER", "INFO"):
             return False
         if self.execute(port, "INFO").get("master_link_status") == "down":

@@ -16,7 +16,7 @@ CHROMIUM_PACKAGES: Final = (
     "chromium-common",
     "fonts-dejavu-core",
     "fonts-noto-color-emoji",
-    "fonts-noto-ui-core",  # Android's Arabic
+    "fonts-noto-ui-core",  # the Arabic font on Android
     "fonts-roboto-unhinted",  # the font of Telegram Web and Android
     "libatomic1",  # for Playwright's Node.js
 )

@@ -89,7 +89,7 @@ class PostgresServer:
         return self._home / ".s.PGSQL.5432"
 
     def start(self) -> None:
-        """Start the server, and return once it answers. Call it from the main thread."""
+        """Start the server and wait until it is ready. Must be called from the main thread."""
         deadline_s = time.monotonic() + _START_S
         while not self._is_answering():
             if time.monotonic() > deadline_s:
@@ -191,7 +191,7 @@ class Databases:
 
 
 def drop_privileges(home: Path) -> list[str]:
-    """Return a prefix for commands: they end with this process, and don't run as root."""
+    """Return a command prefix that drops root and stops the child when this process exits."""
     if sys.platform != "linux":
         return []
     end_with_us = ["setpriv", "--pdeathsig=INT"]

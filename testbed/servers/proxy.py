@@ -64,7 +64,7 @@ class Proxy:
             link.client.transport.abort()
 
     def stall(self, *, only_answers: bool = False) -> None:
-        """Drop all bytes of the open connections, or only the answers."""
+        """Drop all traffic on the open connections, or only the responses."""
         for link in self._links.values():
             link.passes_requests = only_answers
             link.passes_answers = False
@@ -75,7 +75,7 @@ class Proxy:
         self.stall()
 
     async def restore(self) -> None:
-        """End ``refuse`` or ``silence``. Silent connections have lost bytes, so they are reset."""
+        """Undo ``refuse`` or ``silence``. Open connections are reset because they lost data."""
         self._is_silent = False
         self.cut()
         if not self._listener.is_serving():
@@ -122,7 +122,10 @@ class Proxy:
 
 
 class FullPooler(Proxy):
-    """Refuses the clients beyond a limit: https://www.postgresql.org/docs/current/protocol.html."""
+    """Simulates a connection pooler that rejects clients over its connection limit.
+
+    https://www.postgresql.org/docs/current/protocol.html
+    """
 
     def __init__(self, server: Path, limit: int, code: str, message: str) -> None:
         super().__init__(server)

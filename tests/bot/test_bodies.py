@@ -1,4 +1,4 @@
-"""A cut, stalled, oversized or malformed body is not logged as a bug, on any route."""
+"""A truncated, stalled, oversized or malformed body is not logged as a bug on any route."""
 
 import asyncio
 import logging

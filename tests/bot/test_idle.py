@@ -1,4 +1,4 @@
-"""A bot rests while nobody plays."""
+"""An idle bot puts little load on Redis and the database."""
 
 import asyncio
 from collections import defaultdict
@@ -12,7 +12,7 @@ from tests.bot.running import RunBot
 
 
 class FastMinute:
-    """Lets each background loop do a minute's work at once, by skipping its waits."""
+    """Simulates one minute of each background loop by skipping its sleeps."""
 
     def __init__(self) -> None:
         self.begin = asyncio.Event()

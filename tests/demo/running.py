@@ -60,7 +60,7 @@ class RunningDemo:
         return None
 
     def press_ctrl_c(self) -> bool:
-        """Return whether the demo has ended."""
+        """Send SIGINT if the demo is running, and return whether it has exited."""
         if self.process.returncode is None:
             with suppress(ProcessLookupError):
                 os.kill(self.process.pid, signal.SIGINT)
@@ -69,7 +69,7 @@ class RunningDemo:
 
 @asynccontextmanager
 async def start_demo(home: Path, *options: str) -> AsyncIterator[RunningDemo]:
-    """In the end, an impatient visitor's Ctrl-C must leave no process and no file behind."""
+    """Start the demo. On exit, check that repeated Ctrl-C leaves no processes or files behind."""
     real_settings = {"TELEGRAM_TOKEN": "1:real", "DATABASE_URL": "postgresql://real.invalid/bot"}
     (home / ".env").write_text("REDIS_URL=redis://real.invalid")
     inherited = {name: value for name, value in os.environ.items() if "DISPLAY" not in name}

@@ -1,4 +1,4 @@
-"""``make demo``, as a stranger uses it in a browser."""
+"""End-to-end browser tests for ``make demo``."""
 
 import asyncio
 import re

@@ -1,4 +1,4 @@
-"""``make tour``, as a stranger reads it in a log file."""
+"""Tests for the plain-text output of ``make tour``."""
 
 import re
 from pathlib import Path

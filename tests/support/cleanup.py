@@ -14,7 +14,7 @@ _SETTINGS: Final = pytest.StashKey[Any]()
 
 
 def pytest_asyncio_loop_factories() -> dict[str, Callable[[], asyncio.AbstractEventLoop]]:
-    """Run tests on the program's event loop, and let the timeout end them there."""
+    """Run tests on uvloop, as in production, with support for pytest-timeout."""
     return {"uvloop": _create_loop}
 
 
@@ -25,7 +25,7 @@ def _create_loop() -> asyncio.AbstractEventLoop:
 
 
 def _stop_after_timeout(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """The timeout raises in a signal handler, and uvloop only logs such exceptions."""
+    """Stop the loop on a test timeout, because uvloop only logs errors from signal handlers."""
     loop.default_exception_handler(context)
     if "handle" in context and isinstance(context.get("exception"), pytest.fail.Exception):
         loop.stop()

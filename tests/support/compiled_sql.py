@@ -10,7 +10,7 @@ from sqlalchemy import Connection, Engine, event
 
 
 class _SharedCache(dict[Any, Any]):
-    """SQLAlchemy's keys begin with the engine's own dialect object. This uses its class instead."""
+    """A statement cache keyed by dialect class instead of instance, so engines can share it."""
 
     def get(self, key: Any, default: Any = None) -> Any:
         return super().get(_share(key), default)

@@ -39,7 +39,7 @@ async def count_rows(services: Services, table: Table) -> int:
 
 
 async def claim(services: Services, most: int = 200, lease_ms: int = 30_000) -> Sequence[Job]:
-    """Take guesses as the worker of the only partition does."""
+    """Claim guesses as a score worker would. Requires a single partition."""
     (lanes,) = services.guesses.queues
     return await lanes.claim(most, lease_ms)
 
@@ -56,7 +56,7 @@ def contents(messages: Sequence[OutgoingMessage]) -> list[Message]:
 
 
 async def queue_updates(services: Services, chat_ref: int, count: int) -> None:
-    """Let updates of one sender wait in a chat's queue."""
+    """Enqueue ``count`` updates from one sender in a chat."""
     group = group_of_chat(chat_ref)
     jobs = [Submission(group, services.ids.mint(UPDATE), b"{}") for _ in range(count)]
     await services.updates.enqueue_many(jobs, lane_cap=NO_CAP)
@@ -65,7 +65,7 @@ async def queue_updates(services: Services, chat_ref: int, count: int) -> None:
 async def report_process(
     services: Services, roles: str, pending_at_telegram: int | None = None
 ) -> None:
-    """Make this process count as one with these roles, such as ``bot worker``."""
+    """Write a heartbeat with the given roles, such as ``bot worker``."""
     services.heartbeat.record.roles = roles.split()
     services.heartbeat.record.pending_at_telegram = pending_at_telegram
     await services.beat()

@@ -1,4 +1,4 @@
-"""A pytest plugin: starts with the slow tests, or says how many of them a run has left out."""
+"""A pytest plugin that runs slow tests first, or reports how many were deselected."""
 
 from collections.abc import Generator, Sequence
 from typing import Any, Final

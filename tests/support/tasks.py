@@ -1,4 +1,4 @@
-"""Runs a part of the bot beside a test."""
+"""Runs a bot component in the background during a test."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine

@@ -1,4 +1,4 @@
-"""Runs pytest on tests that fail in the worst ways."""
+"""Runs pytest on tests that hang or leak processes."""
 
 import os
 import subprocess

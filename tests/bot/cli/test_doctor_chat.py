@@ -1,4 +1,4 @@
-"""``codemojex doctor --chat`` tries a board in a chat, and explains Telegram's refusals."""
+"""``codemojex doctor --chat`` sends a test board to a chat and explains any Telegram errors."""
 
 import asyncio
 from collections.abc import Awaitable, Callable

@@ -1,4 +1,4 @@
-"""A game moves from the embedded servers to PostgreSQL and Redis 7."""
+"""Moving an installation from the embedded servers to PostgreSQL and Redis 7."""
 
 import asyncio
 import json
@@ -115,7 +115,7 @@ async def list_tables(database_url: str) -> list[str]:
 
 
 async def leave_work_in_each_state(room: Room, paused: Room) -> None:
-    """Ana gets a scored, a dead, a leased and a waiting guess. Mira deletes her data."""
+    """Create scored, dead-lettered, leased and queued guesses for Ana, and delete Mira's data."""
     services = room.services
     await play(services, MIRA)
     await press_delete(room, MIRA)
@@ -241,16 +241,16 @@ async def test_only_an_unfinished_restore_is_overwritten(
     codemojex: Run, backup: Path, redis: Redis, postgres: PostgresServer
 ) -> None:
     await codemojex("migrate")
-    await codemojex("rooms")  # leaves keys, but no game
+    await codemojex("rooms")  # creates Redis keys, but no game data
     assert (await codemojex("restore game.zip")).error == ""
     assert "DATABASE_URL holds a game" in (await codemojex("restore game.zip")).error
     other_database = postgres.url(postgres.create_database())
-    await redis.delete(redis_keys.INSTALLATION)  # the waiting guess is a game, too
+    await redis.delete(redis_keys.INSTALLATION)  # a queued guess also counts as game data
     refused = await codemojex("restore game.zip", DATABASE_URL=other_database)
     assert "name an empty one in REDIS_URL" in refused.error
     assert await list_tables(other_database) == []
 
-    await redis.set(redis_keys.RESTORE, "copying")  # the rows are those of another restore
+    await redis.set(redis_keys.RESTORE, "copying")  # the SQL rows are from another restore
     assert "DATABASE_URL holds a game" in (await codemojex("restore game.zip")).error
     with TemporaryDirectory() as folder:
         checksum = archive.unpack(backup, Path(folder)).checksum

@@ -50,7 +50,7 @@ async def test_data_files_are_not_readable_by_other_users(
 async def test_files_outside_the_bot_data_directory_are_not_modified(
     telegram: FakeTelegram, tmp_path: Path
 ) -> None:
-    """Up to 0.10.0, `codemojex play` kept its game there."""
+    """Up to 0.10.0, `codemojex play` stored its database directly in ``.data``."""
     old_game = tmp_path / ".data/codemojex.sqlite"
     old_game.parent.mkdir()
     old_game.write_text("opening this as a database would fail")

@@ -152,7 +152,7 @@ async def test_server_exits_when_its_parent_is_killed(
     async with AsyncRedis.from_url(url) as client:
         await client.set("kept", "yes")
     owner.kill()
-    with EmbeddedValkey(tmp_path) as successor:  # at once, as a user would start it
+    with EmbeddedValkey(tmp_path) as successor:  # restart immediately, as a user would
         assert await read_keys(successor) == {b"kept"}
         assert not is_running(pid)
     assert find_running_valkey(tmp_path) is None
@@ -175,7 +175,7 @@ def test_startup_failure_is_reported_in_one_line(tmp_path: Path) -> None:
     with pytest.raises(ProgramError, match=r"cannot write .*/file: .*DATA_DIR"):
         EmbeddedValkey(tmp_path / "file").__enter__()
     with EmbeddedValkey(tmp_path):
-        pass  # neither left the directory locked
+        pass  # the failed starts released the directory lock
 
 
 async def test_guard_process_stops_the_server_when_stdin_closes(tmp_path: Path) -> None:

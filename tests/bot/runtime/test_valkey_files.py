@@ -1,4 +1,4 @@
-"""Damaged files of the embedded Valkey are repaired, or refused with a command that works."""
+"""Corrupt Valkey files are repaired automatically, or the error suggests a working command."""
 
 import re
 import shlex

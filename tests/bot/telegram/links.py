@@ -28,7 +28,7 @@ def launch_data(telegram: FakeTelegram, user: User, *, bot: str = "", age_s: int
 
 
 async def read_link(group: Chat) -> str:
-    """What follows ``startapp=`` in the button under a round."""
+    """Return the ``startapp`` parameter of the Mini App button on the board."""
     message = await group.wait_for("Round 1")
     link: str = message.keyboard[-1][-1]["url"]
     address, _, start = link.partition("?startapp=")

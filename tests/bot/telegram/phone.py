@@ -34,7 +34,7 @@ async def show_chat(
     presses: Sequence[Press] = (),
     has_keyboard: bool = False,
 ) -> None:
-    """Show messages, and over them the answers to ``presses``. The keyboard has emoji."""
+    """Render messages with the toasts for ``presses``, and optionally an emoji keyboard."""
     chat = messages[0].chat
     header = f"{escape(chat.title)}<small>{len(chat.members)} members</small>"
     if chat.kind == "private":

@@ -50,7 +50,7 @@ def list_keyboards(chat: Chat) -> list[Message]:
 
 
 def make_guesses(round_: Round) -> list[tuple[str, ...]]:
-    """Six guesses for five places. The first scores 0, and the last brings marks for the third."""
+    """Return six five-emoji guesses. The first scores 0; the last triggers marks for the third."""
     absent = [emoji_id for emoji_id in round_.keyboard if emoji_id not in round_.secret]
     emoji = round_.theme.emoji_of([*round_.secret, *absent])
     by_letter = dict(zip("abcdefghijkl", emoji, strict=True))

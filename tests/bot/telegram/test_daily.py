@@ -1,4 +1,4 @@
-"""The daily, from the button in a group to the result in the private chat."""
+"""The daily puzzle, from the button in a group to the result in the private chat."""
 
 from itertools import permutations
 from urllib.parse import parse_qs, urlsplit

@@ -1,4 +1,4 @@
-"""A bot whose connections to PostgreSQL go silent, while new connections work."""
+"""Recovery when existing PostgreSQL connections stall but new connections work."""
 
 import asyncpg
 from pydantic import SecretStr

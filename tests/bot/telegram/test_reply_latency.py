@@ -1,4 +1,4 @@
-"""The time from receiving a typed guess until Telegram confirms its answer."""
+"""Reply latency: the time from receiving a typed guess until Telegram confirms the reply."""
 
 import pytest
 from redis.asyncio import Redis
@@ -17,7 +17,7 @@ from tests.bot.telegram.guessing import hold_messages
 
 
 async def count_answers(redis: Redis) -> dict[str, int]:
-    """Count the timed answers by load. A bot reports its last ones when it stops."""
+    """Count the reply latency samples per load label. A bot flushes its samples on shutdown."""
     processes = await read_processes(redis)
     return {load: times.total() for load, times in processes.reply_latency.items() if times}
 

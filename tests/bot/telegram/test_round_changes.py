@@ -1,4 +1,4 @@
-"""A round's first board and its end reach the chat, and its messages affect no other round."""
+"""The first board and the round-over message are delivered, and never affect another round."""
 
 from dataclasses import replace
 
@@ -24,7 +24,7 @@ from tests.bot.telegram.guessing import hold_messages, skip_resend_delay
 pytestmark = pytest.mark.usefixtures("large_burst", "quick_deletions")
 
 _STRETCH = 100
-"""Delays last this many times longer, so that only the test ends them."""
+"""Multiplier for delays, so that they expire only when the test skips them."""
 
 
 def lose_sends(chat: Chat, times: int) -> None:

@@ -121,7 +121,7 @@ async def unmuted(scene: Scene) -> None:
 
 
 async def muted_until_bot_is_demoted(scene: Scene) -> None:
-    """The bot would never hear of the mute's end."""
+    """After its demotion, the bot no longer receives the update that ends the mute."""
     await muted(scene)
     scene.chat.members[scene.player.id] = Member(scene.player)
     for status in ("administrator", "member"):
@@ -242,7 +242,7 @@ PATHS: Final = {"typing": by_typing, "button": by_button, "mini_app": by_mini_ap
 
 
 def list_cases() -> list[Any]:
-    """A refused action changes nothing, so one case tries it on all paths."""
+    """Build the test cases. A rejected action changes no state, so its paths share one case."""
     cases = []
     for rule in RULES:
         paths_by_case = rule.paths.split() if rule.post else [rule.paths]

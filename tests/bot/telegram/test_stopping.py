@@ -1,4 +1,4 @@
-"""When a worker stops."""
+"""Worker shutdown."""
 
 import asyncio
 

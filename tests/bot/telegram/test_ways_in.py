@@ -1,4 +1,4 @@
-"""Links and buttons lead somewhere, also if their target is already there, unknown or gone."""
+"""Links and buttons still get a useful response if their target exists, is unknown or is gone."""
 
 import pytest
 from redis.asyncio import Redis
@@ -57,7 +57,7 @@ async def test_round_opens_in_the_comments_after_a_reply_to_a_comment(
 async def test_game_is_not_bound_to_an_ordinary_reply_thread(
     group: Chat, ana: User, ben: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bot.telegram.outbound.plan._MOVE_MS", 600_000)  # the board stays
+    monkeypatch.setattr("bot.telegram.outbound.plan._MOVE_MS", 600_000)  # never repost the board
     question = await group.send(ana, "Shall we play?")
     answer = await group.send(ben, "Yes", reply_to=question)
     await group.send(ana, "/newgame", reply_to=answer)

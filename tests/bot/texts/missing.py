@@ -1,4 +1,4 @@
-"""Lists the sentences that each language still lacks: ``make translations``."""
+"""Lists the missing translation strings for each language: ``make translations``."""
 
 import json
 from pathlib import Path
@@ -16,7 +16,7 @@ def read_file(language: str) -> dict[str, str]:
 
 
 def find_english(language: str) -> dict[str, str]:
-    """Return the English sentence for each key that a language needs, with its plural forms."""
+    """Return the English string for each key that a language needs, including plural forms."""
     english = read_file(ENGLISH)
     forms = {get_locale(language).plural_form(count) for count in range(1_001)}
     needed: dict[str, str] = {}

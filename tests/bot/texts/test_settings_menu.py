@@ -75,7 +75,7 @@ def test_every_menu_option_is_reachable_and_fits_a_small_phone(language: str) ->
         rows = build_menu_keyboard(translator, page, view).inline_keyboard
         assert len(rows) <= 10
         assert max(map(len, rows)) <= 6
-        if page.offset_minutes is None:  # a long name of a country may be cut: it has a flag
+        if page.offset_minutes is None:  # country names may be truncated, as they have a flag
             check_labels(rows)
         buttons = list(chain.from_iterable(rows))
         assert len({button.text for button in buttons}) == len(buttons)

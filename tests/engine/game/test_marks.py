@@ -1,4 +1,4 @@
-"""The daily's marks, and how hard they make it."""
+"""Marks in the daily puzzle, and the resulting difficulty."""
 
 import random
 from itertools import product

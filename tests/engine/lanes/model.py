@@ -11,7 +11,7 @@ from engine.lanes import Admission, Job, Settlement, Submission
 from tests.engine.lanes.state import State
 
 MAX_DUE_ENTRIES = 64
-"""Due jobs, ended holds and expired leases that a claim deals with, of each kind."""
+"""Maximum number of due jobs, expired holds and expired leases (each) handled per claim."""
 
 
 class Model:
@@ -111,7 +111,7 @@ class Model:
     def _claim_whole_visits(
         self, head: Sequence[str], quantum: int, count: int, lease_ms: int, now: int
     ) -> list[str]:
-        """Visit each group once, and stop before a visit that doesn't fit."""
+        """Claim one batch per group, stopping at the first batch that would exceed ``count``."""
         state = self.state
         taken: list[str] = []
         for group in head:
@@ -287,7 +287,7 @@ class Model:
         return int(max(self.state.pending[group][0][0], self.state.turns[group].get("at", 0)))
 
     def _append(self, job_id: str, now: int) -> None:
-        """Let a job wait in its lane's next turn."""
+        """Queue a job in the next round-robin turn of its lane."""
         record = self.state.jobs[job_id]
         group, lane = record[:14], record[14:28]
         turns = self.state.turns.setdefault(group, {})
@@ -297,7 +297,7 @@ class Model:
         self._wait(group, turns[lane], record[28:44] + job_id)
 
     def _return_to_turn(self, lease: str, now: int) -> None:
-        """Let a job wait in its own turn again."""
+        """Requeue a job at its original position."""
         record, turn = self.state.jobs[lease[14:28]], int(lease[44:])
         group, lane = record[:14], record[14:28]
         current = self._turn(group, 0)
@@ -343,7 +343,7 @@ class Model:
         return [job for job in dict.fromkeys(jobs) if self.state.active.pop(job.lease, None)]
 
     def _remove_from_lane(self, job_id: str, group: str, lane: str) -> bool:
-        """Leave a gap in the job's turn. A lane gets back the gaps at its end."""
+        """Remove a waiting job, leaving a gap. Gaps at the end of a lane are reclaimed."""
         waiting = self.state.pending.get(group, [])
         entry = next((each for each in waiting if each[1][16:] == job_id), None)
         if entry is None:

@@ -1,4 +1,4 @@
-"""Takes random steps with every verb, on a server and on the model.
+"""Runs random queue operations against a real server and compares it with a reference model.
 
 ``python -m tests.engine.lanes.soak --steps 100000 --seed 7``
 """

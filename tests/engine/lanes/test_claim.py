@@ -1,4 +1,4 @@
-"""Claims and leases beyond `test_model`: their cost, and keys that were changed by hand."""
+"""Claim and lease behaviour not covered by `test_model`, such as cost and manual key edits."""
 
 import asyncio
 from collections import Counter
@@ -24,7 +24,7 @@ async def _count_commands(redis: Redis, work: Awaitable[object]) -> int:
 
 
 async def _measure(lanes: Lanes, redis: Redis, free: int, blocked: int) -> list[int]:
-    """Count the commands of an enqueue, a claim and a completion beside many groups."""
+    """Count the Redis commands for an enqueue, a claim and a completion with many groups queued."""
     await redis.flushall()
     groups = [room(number) for number in range(free + blocked)]
     await lanes.enqueue_many(

@@ -1,4 +1,4 @@
-"""The examples in the docstrings of `Lanes` and `Worker` are true."""
+"""The examples in the `Lanes` and `Worker` docstrings run successfully."""
 
 import ast
 import asyncio

@@ -65,7 +65,7 @@ async def test_group_share_does_not_depend_on_its_number_of_lanes(lanes: Lanes) 
 
 
 async def test_released_jobs_keep_their_queue_positions(lanes: Lanes) -> None:
-    """A player who floods gets no turn of another player when a worker stops."""
+    """Releasing jobs at worker shutdown must not move a flooding player ahead of others."""
     flood = [Submission(room(1), job(number), b"", player(1)) for number in range(30)]
     await lanes.enqueue_many(flood)
     await lanes.enqueue_many(

@@ -6,7 +6,7 @@ from engine.store.postgres import SERVER_SETTINGS
 
 @pytest.fixture(autouse=True)
 def no_heartbeat(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A beat sets the process's clock, and may set it back by half a round trip."""
+    """Disable heartbeats, whose clock sync can move time back by half a round trip."""
     monkeypatch.setattr("engine.service.core.context.BEAT_S", 3_600)
 
 
@@ -21,6 +21,6 @@ def no_connection_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture(autouse=True)
 def no_sql_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nothing is retried here, so only a deadlock may end a wait, and not a busy machine."""
+    """Disable SQL timeouts, because these tests don't retry and a busy machine could hit them."""
     for timeout in ("lock_timeout", "statement_timeout", "idle_in_transaction_session_timeout"):
         monkeypatch.setitem(SERVER_SETTINGS, timeout, "0")

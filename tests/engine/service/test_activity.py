@@ -1,4 +1,4 @@
-"""The operator's figures of who has played."""
+"""Player activity statistics for operators."""
 
 from collections.abc import Callable
 

@@ -1,4 +1,4 @@
-"""The server's clock is slow to read, or was ahead and is set back."""
+"""Clock synchronization when Redis responds slowly or its clock jumps backwards."""
 
 import asyncio
 import time

@@ -21,7 +21,7 @@ async def test_migrations_match_the_table_definitions(database_url: str) -> None
     await check_schema(first)
 
     def is_comparable(_item: object, _name: str, kind: str, *_: object) -> bool:
-        """SQLite doesn't tell which columns of an index descend."""
+        """Skip indexes on SQLite, where reflection doesn't report descending columns."""
         return first.is_postgresql or kind != "index"
 
     def differences(connection: Connection) -> list[object]:

@@ -76,7 +76,7 @@ INSERT INTO outbox (id, chat, thread, body, created_ms) VALUES ('{}', 'CHT000000
 _VOTE = {"round": "RND00000000001", "missing": 1, "name": "Ben", "kind": "end_vote"}
 _REVEAL = {
     "reason": "cracked",
-    "winner": "end_vote",  # a name must not be taken for the kind
+    "winner": "end_vote",  # a player name that looks like a message kind
     "secret": ["🍎", "🍐", "🍊", "🍋"],
     "codes": ["0000", "0100", "0200", "0300"],
     "nonce": "nonce",

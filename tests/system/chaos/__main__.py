@@ -1,9 +1,9 @@
-"""``make chaos``: plays rounds while processes and servers are killed, stopped and cut off.
+"""``make chaos``: plays rounds while processes and servers are killed, frozen or disconnected.
 
-After each round no guess may be lost or counted twice, and each answer must have reached its chat.
-Each open round must have a board, and each ended round must have been revealed.
-After a sequence of /pause and /resume, each room must obey the last command of its admins.
-Otherwise the exit code is 1.
+After each round, it checks that no guess was lost or counted twice and that replies were delivered.
+Every open round must have a board, and every ended round a round-over message. After a sequence of
+/pause and /resume commands, each room must be in the state set by the last admin command. Exits
+with status 1 on any violation.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-"""The wheel works away from the source tree."""
+"""The installed wheel works outside the source tree."""
 
 import asyncio
 import os

@@ -1,7 +1,7 @@
-"""Fails each call to Redis and SQL once, across all actions of the game. Part of ``make chaos``.
+"""Injects a fault at each Redis and SQL call site in every game action. Part of ``make chaos``.
 
-After each fault, SQL, Redis and the chats must look as they do without it. Otherwise the exit code
-is 1.
+After each fault, the state of SQL, Redis and the chats must match a fault-free run. Otherwise the
+exit status is 1.
 """
 
 import argparse
@@ -47,7 +47,7 @@ def _create_database(kind: str, home: Path) -> Iterator[str]:
 
 
 def _run(options: argparse.Namespace, kind: str) -> Iterator[Report]:
-    """A site that several actions share fails in the first of them. The seed sets their order."""
+    """Run the actions in seeded random order, testing each call site in the first that uses it."""
     actions = options.action or list(ACTIONS)
     random.Random(f"{options.seed} {kind}").shuffle(actions)
     tried: set[Site] = set()

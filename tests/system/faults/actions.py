@@ -67,7 +67,7 @@ async def _press(chat: Chat, user: User, *labels: str) -> None:
 
 
 async def rest(stage: Stage) -> None:
-    """Nobody plays. The other actions leave out the sites that this one finds."""
+    """Stay idle, to find the background call sites that the other actions exclude."""
     await stage.wait(100)
 
 
@@ -135,7 +135,7 @@ async def expired_round(stage: Stage) -> None:
 
 
 async def daily(stage: Stage) -> None:
-    """A fault may keep Ben off the group's card, but only until Ana solves the code too."""
+    """Play the daily puzzle. A fault may omit Ben from the results card until Ana solves it too."""
     group, ana, ben = _open_group(stage)
     private = stage.telegram.private(ben)
     private_of_ana = stage.telegram.private(ana)

@@ -1,7 +1,7 @@
-"""Records the product's calls to Redis and SQL, and fails one of them.
+"""Records application calls to Redis and SQL, and injects a fault into one of them.
 
-The hooks are in redis-py and SQLAlchemy, and the stack tells where a call comes from. So a new call
-in the product is found without a change here.
+The hooks patch redis-py and SQLAlchemy and identify call sites by stack trace, so new call sites
+are discovered automatically.
 """
 
 import asyncio
@@ -45,10 +45,10 @@ class Failure(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """A kind of call, and the product's frames that lead to it, outermost first.
+    """A call site: the type of call and the application stack frames, outermost first.
 
-    Without ``is_final``, a call only reads, or is rolled back if it fails. A lost reply is then the
-    same fault as a refusal.
+    If ``is_final`` is false, the call is read-only or is rolled back on failure, so a lost response
+    is equivalent to a rejected call.
     """
 
     call: str
@@ -128,7 +128,7 @@ class Calls:
         return self._origins.get(task, ()) + frames if task else frames
 
     def _find_site(self, call: str, *, is_final: bool = True) -> Site:
-        """Skip the stack, which is slow to read, if a call is neither recorded nor may fail."""
+        """Identify the call site. Reading the stack is slow, so do it only when needed."""
         may_fail = self.fault is not None and self.fault.site.call == call
         is_watched = may_fail or self._steps_by_site is not None
         return Site(call, self._read_stack() if is_watched else (), is_final)
@@ -210,7 +210,7 @@ class Calls:
 
     @contextmanager
     def _calling_sql(self, site: Site, driver: Any) -> Iterator[None]:
-        """SQLite has a disk error. A connection to PostgreSQL closes, or goes silent."""
+        """Inject any due fault: an SQLite disk error, or a closed or stalled PostgreSQL socket."""
         is_sqlite = isinstance(driver, sqlite3.Connection)
         if self._is_due(site, Failure.REFUSED):
             if is_sqlite:
@@ -230,7 +230,7 @@ async def _run_alone(batcher: Batcher[Any, Any], request: object) -> Any:
 
 
 def _hook_subscription(read: Callable[..., Any]) -> Callable[..., Any]:
-    """Turn silence into a pong, or a subscriber would take each skip for a dead connection."""
+    """Return a pong on read timeout, so that a clock jump doesn't look like a dead connection."""
 
     async def get_message(subscription: PubSub, **options: Any) -> Any:
         return await read(subscription, **options) or {"type": "pong"}

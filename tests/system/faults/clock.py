@@ -1,7 +1,7 @@
-"""An event loop whose time stands still until it is skipped.
+"""A virtual clock for the event loop, which advances only in explicit jumps.
 
-So a back-off or a lease costs no real time, and a busy machine causes no timeouts. The idea is that
-of Trio's ``MockClock``: https://trio.readthedocs.io/en/stable/reference-testing.html
+Backoffs and leases therefore take no real time, and a busy machine causes no timeouts. Modelled on
+Trio's ``MockClock``: https://trio.readthedocs.io/en/stable/reference-testing.html
 """
 
 import asyncio
@@ -33,9 +33,9 @@ end
 
 
 class Clock(selectors.DefaultSelector):
-    """The time of this process, of the queues and of Redis' TTLs.
+    """Virtual time for this process, the queues and Redis TTLs.
 
-    It is the loop's selector, because a selector learns when all tasks are waiting.
+    It is implemented as the event loop selector, which can detect when all tasks are blocked.
     """
 
     def __init__(self, redis: Redis) -> None:
@@ -57,7 +57,7 @@ class Clock(selectors.DefaultSelector):
 
     @contextmanager
     def busy(self) -> Iterator[None]:
-        """Mark a call to a server or a thread. The process is not quiet until it returns."""
+        """Track a pending server or thread call, which blocks ``wait_until_quiet``."""
         call = object()
         self._calls.add(call)
         try:

@@ -20,7 +20,7 @@ from tests.system.faults.stage import Servers, Stage, open_stage
 from tests.system.faults.state import State, read_state
 
 _SWEEPS: Final = 4
-"""How often the background loops run after an action. After a fault, twice as often is allowed."""
+"""Background loop iterations after an action. Twice as many are allowed after a fault."""
 _HOUR_S: Final = 3_600
 _NO_LIMIT: Final = _ChatLimit(calls=20, window_ms=1, gap_ms=0)
 
@@ -29,7 +29,7 @@ ChooseFaults = Callable[[list[Fault]], list[Fault]]
 
 @dataclass(slots=True)
 class Report:
-    """``missed`` has the faults whose site was not called again, such as a rare retry."""
+    """Results for one action. ``missed`` lists faults that never triggered, as in a rare retry."""
 
     sites: int = 0
     faults: int = 0
@@ -69,11 +69,11 @@ class Matrix:
         return report
 
     async def _record(self, stage: Stage, action: str) -> tuple[State, list[Fault]]:
-        """Return the state after a play without faults, and the faults of its sites."""
+        """Run an action without faults. Return the final state and the faults to inject."""
         calls = self._servers.calls
         calls.fault = None
         await stage.clear()
-        await ACTIONS[action](stage)  # the first play loads scripts, which takes other calls
+        await ACTIONS[action](stage)  # warm-up, because loading scripts makes extra calls
         await stage.clear()
         with calls.recording() as idle_sites:
             await rest(stage)
@@ -90,7 +90,7 @@ class Matrix:
         return await read_state(stage), sorted(faults, key=lambda fault: fault.site.id)
 
     def _list_faults(self, site: Site, steps: set[int]) -> list[Fault]:
-        """If several steps call a site, the seed chooses one."""
+        """List the faults for a call site, in a randomly chosen step that reaches it."""
         step = random.Random(f"{self._seed} {site.id}").choice(sorted(steps))
         failures = list(Failure) if site.is_final else [Failure.REFUSED]
         return [Fault(site, step, failure) for failure in failures]
@@ -126,7 +126,7 @@ class Matrix:
 @contextmanager
 def open_matrix(redis_url: str, database_url: str, seed: str) -> Iterator[Matrix]:
     """Stop this process's clock, and hook its calls. Every round gets the same secret code."""
-    # Just after a full hour, so that no play crosses midnight or the hour of a digest.
+    # Start on the hour, so that no run crosses midnight or a digest time.
     start_s = (int(time.time()) // _HOUR_S + 3) * _HOUR_S
     with Redis.from_url(redis_url) as redis:
         clock = Clock(redis)

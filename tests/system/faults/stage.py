@@ -36,7 +36,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Servers:
-    """``start_s`` is the time of the queues at which every play begins."""
+    """Resources shared by all runs. ``start_s`` is the queue time at which each run starts."""
 
     redis: Redis
     redis_url: str
@@ -48,7 +48,7 @@ class Servers:
 
 @dataclass(slots=True)
 class Stage:
-    """``answers`` collects what an action sees outside the chats, such as the Mini App's scores."""
+    """A running bot. ``answers`` collects responses outside the chats, such as Mini App scores."""
 
     servers: Servers
     telegram: FakeTelegram
@@ -97,7 +97,7 @@ class Stage:
         return tables
 
     async def clear(self) -> None:
-        """Remove all that a play has left, and set the time back. The next play has new IDs."""
+        """Delete all data from the previous run and reset the clock. The next run gets new IDs."""
         servers = self.servers
         servers.calls.step = None
         self.answers.clear()
@@ -112,7 +112,7 @@ class Stage:
                 elif key.endswith(b"}:state"):
                     pipeline.hset(key, mapping={"clock": servers.start_s * 1_000_000, "ahead": 0})
             pipeline.execute()
-        await servers.clock.skip(_BREAK_S)  # the bot reads the time, and its timers get in step
+        await servers.clock.skip(_BREAK_S)  # lets the bot resync its clock and timers
 
     async def _settle(self, acting: asyncio.Future[Any]) -> None:
         clock = self.servers.clock

@@ -1,4 +1,4 @@
-"""What a play leaves in SQL, in Redis and in the chats, without its IDs and times."""
+"""Snapshots of SQL, Redis and the chats after a run, with IDs and timestamps removed."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from tests.system.faults.stage import Stage
 
 _VARYING_COLUMN: Final = re.compile(r".*(_ms|seq|_hash|thread)|source")
 _SCRATCH_KEYS: Final = (b":wake", b":held", b":tried")
-"""They wake a worker, list holds that may have ended, and test whether Redis is writable."""
+"""Keys to ignore: worker wake-ups, possibly expired holds, and the Redis write check."""
 _OWN_ANSWER: Final = re.compile(r"<.*> saw .*, best so far'")
-"""If a board is late, an answer that it would have carried gets a message of its own."""
+"""If a board is delayed, a score that it would have shown is sent as a separate message."""
 _FIRST_SOLVER: Final = re.compile(r"<supergroup .*> saw .*(One of you cracked|1 guess: [^,]*$)")
-"""After a fault, a card may be out of date until the next solution."""
+"""After a fault, the daily results card may be stale until the next player solves the puzzle."""
 _BRANDED_ID: Final = re.compile(r"\b([A-Z]{3})[0-9A-Za-z]{11}\b")
 _LONG_NUMBER: Final = re.compile(r"-?\d{8,}")
 _TIME: Final = re.compile(r"\d+:\d\d|(\s?\d+\s(h|min|s|hours?|minutes?|seconds?)\b)+")
@@ -25,13 +25,13 @@ _TIME: Final = re.compile(r"\d+:\d\d|(\s?\d+\s(h|min|s|hours?|minutes?|seconds?)
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """``toasts`` has the answer to each press, or an empty text."""
+    """A state snapshot. ``toasts`` has the toast for each button press, or an empty string."""
 
     lines: Counter[str]
     toasts: list[str]
 
     def list_differences(self, clean: State) -> list[str]:
-        """Compare this with the state after a play without a fault. A toast may be missing."""
+        """List the differences from a fault-free run. Missing toasts are tolerated."""
         missing = (clean.lines - self.lines).elements()
         differences = [f"missing: {line}" for line in missing if not _FIRST_SOLVER.match(line)]
         surplus = (self.lines - clean.lines).elements()
@@ -111,9 +111,10 @@ def _describe_redis(stage: Stage) -> list[str]:
 
 
 def _describe_chat(chat: Chat) -> list[str]:
-    """Describe the lines and buttons that a chat has seen, its repeated lines, and its boards.
+    """Describe the lines, buttons, duplicate lines and boards shown in a chat.
 
-    Whole messages can't be compared: answers that wait together share one, also with a board.
+    Whole messages can't be compared, because queued replies may be merged with each other or with a
+    board.
     """
     seen: set[str] = set()
     for sent in chat.sent:

@@ -18,7 +18,7 @@ _FAULTS: Final = 15
 
 @pytest.fixture
 def jitter() -> None:
-    """Switch ``--jitter`` off: the clock stands still here, so a delay would never end."""
+    """Disable ``--jitter``, because its delays would never end on the virtual clock."""
 
 
 @on_both

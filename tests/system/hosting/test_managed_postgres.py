@@ -1,4 +1,4 @@
-"""PostgreSQL as providers offer it: their URLs, TLS, a pooler and no superuser."""
+"""Managed PostgreSQL: provider URLs, TLS, connection poolers and no superuser."""
 
 import asyncio
 from collections.abc import Iterator

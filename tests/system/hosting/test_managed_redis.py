@@ -1,4 +1,4 @@
-"""Valkey as providers offer it: TLS, ACL users, renamed commands and a short INFO."""
+"""Managed Valkey: TLS, ACL users, renamed commands and restricted INFO output."""
 
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -42,7 +42,7 @@ async def add_user(redis: Redis, redis_server: EmbeddedValkey) -> AsyncIterator[
 
 @pytest.fixture
 async def redis_url(add_user: AddUser) -> str:
-    """Let ``run_bot`` connect with the fewest rights that the docs name."""
+    """Make ``run_bot`` connect with the minimal documented ACL permissions."""
     return await add_user("+@all -@dangerous +info -client ~emq:* ~*codemojex* &*codemojex*")
 
 

@@ -1,4 +1,4 @@
-"""Platforms such as Heroku and Render: PORT, a disk that is discarded, and overlapping deploys."""
+"""Platforms such as Heroku and Render: PORT, ephemeral disks and overlapping deploys."""
 
 import httpx
 import pytest

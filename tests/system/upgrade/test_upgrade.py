@@ -1,4 +1,4 @@
-"""This version reads what the last release left waiting. ``record.py`` describes the samples."""
+"""This version can process work queued by the previous release. See ``record.py``."""
 
 import json
 from collections.abc import AsyncIterator

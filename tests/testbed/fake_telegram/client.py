@@ -7,7 +7,7 @@ from telegram.request import HTTPXRequest
 
 
 def connect(url: str, token: str) -> Bot:
-    """Return a client that outwaits any test. It loads no certificates, which saves 0.2 s."""
+    """Return a client with a very long timeout. It skips loading certificates to save 0.2 s."""
     build = partial(HTTPXRequest, read_timeout=600, httpx_kwargs={"verify": False})
     request = build()
     poll = build()

@@ -58,7 +58,7 @@ async def test_only_allowed_updates_are_delivered(
 
 
 class Receiver:
-    """A bot's webhook. It answers once ``open`` is set, and with ``refusals`` first."""
+    """A stub webhook that responds once ``open`` is set, using up ``refusals`` first."""
 
     def __init__(self) -> None:
         self.posts: list[tuple[str | None, str]] = []
@@ -88,7 +88,7 @@ async def receiver(bot: Bot) -> AsyncIterator[Receiver]:
     server = await asyncio.start_server(receiver.serve, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     address = f"http://127.0.0.1:{port}/hook"
-    await bot.set_webhook(address, secret_token="s-1")  # noqa: S106 - opens nothing
+    await bot.set_webhook(address, secret_token="s-1")  # noqa: S106 - fake secret
     yield receiver
     receiver.open.set()
     await bot.delete_webhook()

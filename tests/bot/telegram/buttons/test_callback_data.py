@@ -41,7 +41,7 @@ def test_unknown_data_is_rejected(data: str) -> None:
 
 @pytest.mark.parametrize("command", ["/g 1", "/privacy", "/deleteme", "/deleteme now", "/todays"])
 def test_command_without_a_button_is_rejected(command: str) -> None:
-    """A muted member could make the bot post with it."""
+    """Otherwise a muted member could forge callback data to make the bot post."""
     assert callback_data.decode(command) is None
 
 

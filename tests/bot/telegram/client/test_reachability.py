@@ -30,7 +30,7 @@ async def is_cut_off_by_failed_call(settings: Settings, text: str = "Round 1") -
 async def test_dead_connection_opens_the_circuit_breaker(
     telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Loopback loses no packets, but the kernel also gives up on a peer whose buffer stays full."""
+    """Simulate a dead peer with a full receive buffer, because loopback never drops packets."""
     monkeypatch.setattr(api, "_KEEPALIVES", {"TCP_USER_TIMEOUT": 100})
     with socket.create_server(("127.0.0.1", 0)) as silent:
         silent.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)

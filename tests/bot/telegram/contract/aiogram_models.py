@@ -30,7 +30,7 @@ class SetMySettings(TelegramMethod[bool]):
 
 
 _MISSING_IN_AIOGRAM: Final = [SetMySettings]
-"""The only models that we wrote."""
+"""Models for the methods that aiogram doesn't support yet."""
 
 
 def find_method(name: str) -> Any:
@@ -55,7 +55,7 @@ def check_call(call: Json) -> list[str]:
 
 
 def decode_parameters(method: Any, parameters: Json) -> Json:
-    """Telegram also accepts a parameter as a JSON text, and python-telegram-bot sends all so."""
+    """Decode the non-string parameters, which python-telegram-bot sends as JSON strings."""
     decoded = {}
     for name, value in parameters.items():
         field = method.model_fields.get(name)

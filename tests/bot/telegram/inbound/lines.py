@@ -144,7 +144,7 @@ class _Lock:
 
 
 class _Recorder:
-    """Takes the place of the inbox and of the route, which would need servers and real time."""
+    """Stub for the inbox and the update mode, which would need real servers and real time."""
 
     metrics = None
     is_starting = False
@@ -166,7 +166,7 @@ class _Recorder:
 
 
 def measure_waits_s(line: Line, seed: int) -> list[float]:
-    """Return how long each update waits until the bot has it. It is infinite after 15 minutes."""
+    """Return the latency of each update in seconds, or infinity if not received in 15 minutes."""
     clock = _Clock()
     random.seed(seed)  # for the poller's backoff
     with (

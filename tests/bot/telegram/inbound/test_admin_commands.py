@@ -1,4 +1,4 @@
-"""An admin's commands overtake the chat's backlog, keep their order, and delay no taps."""
+"""Admin commands bypass the chat backlog, stay in order, and don't delay button presses."""
 
 from collections.abc import Sequence
 
@@ -100,7 +100,7 @@ async def test_other_admin_commands_bypass_chat_backlog(
 async def test_admin_can_pause_while_members_flood_the_queue_with_pause_commands(
     services: Services, inbox: Inbox, playing: Room, group: Chat
 ) -> None:
-    """Nobody's rights are known yet, so the whole flood goes to the urgent group."""
+    """The admin list isn't cached yet, so every /pause in the flood is queued as urgent."""
     await stop_backlog(services, group)
     flood = build_crowd_updates(group, "/pause", people=105, each=100)
     await inbox.take(flood + build_updates(group, group.owner, "/pause"))
@@ -170,9 +170,9 @@ async def test_commands_of_several_admins_keep_their_order(
 async def test_rejected_command_has_no_effect_when_redelivered(
     services: Services, playing: Room, group: Chat, commands: Sequence[str], *, ends_paused: bool
 ) -> None:
-    for _ in range(OUTBOX_CAP // 2):  # refusals are no longer answered
+    for _ in range(OUTBOX_CAP // 2):  # fill the outbox until rejections get no reply
         await playing.post("/top")
-    await playing.post("/resume")  # causes this minute's notice of the flood
+    await playing.post("/resume")  # triggers the once-per-minute flood notice
     updates = await build_commands(group, group.owner, *commands)
     for _ in range(2):
         await deliver_to_new_bot(services, group, updates)

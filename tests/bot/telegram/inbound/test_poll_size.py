@@ -1,4 +1,4 @@
-"""One table of connections, so that a cure for one of them can't ruin another."""
+"""Adaptive poll size, tested on many network profiles so that tuning one can't break another."""
 
 from collections.abc import Callable
 from statistics import median
@@ -20,7 +20,7 @@ def backlog(count: int, size: int) -> list[Sent]:
 
 
 def silence(duration_s: int, then_s: float) -> Callable[[float], float]:
-    """Return the round trips of a line that falls silent after ten seconds."""
+    """Return a round-trip time function for a connection with an outage after ten seconds."""
 
     def round_trip_s(now_s: float) -> float:
         if now_s < 10:
@@ -48,7 +48,7 @@ _FLAKY_LINES: Final = {
     "35 s of silence, then slow": (Line(steady(10), round_trip_s=silence(35, 3.5)), 7),
     "60 s of silence": (Line(steady(10, 80), round_trip_s=silence(60, 0.1)), 25),
 }
-"""Each line, and the bound for its median wait in seconds."""
+"""Network profiles, each with its threshold for median latency in seconds."""
 
 _THIN_LINES: Final = {
     "1.8 MB": (Line(backlog(99, 18_000), kbit_per_s=1_000), 25),
@@ -62,7 +62,7 @@ _THIN_LINES: Final = {
     "250 kbit/s, buffered": (Line(_LONG, kbit_per_s=250, is_buffered=True), 110),
     "4 MiB, cut at 500 kB": (Line(_FULL, max_bytes=500_000), 10),
 }
-"""Each line, and the bound for its longest wait in seconds."""
+"""Network profiles, each with its threshold for maximum latency in seconds."""
 
 
 @pytest.mark.parametrize(("line", "bound_s"), _FLAKY_LINES.values(), ids=_FLAKY_LINES)

@@ -70,7 +70,7 @@ async def wait_for_mode(telegram: FakeTelegram, settings: dict[str, Any]) -> Non
 
 
 async def assert_answers(group: Chat) -> None:
-    """Ask in a new chat, to which no rate limit applies yet."""
+    """Assert that the bot replies, using a new chat to avoid rate limits."""
     chat = group.telegram.supergroup("New", group.owner)
     await chat.send(chat.owner, "/rules")
     await chat.wait_for("The rules")

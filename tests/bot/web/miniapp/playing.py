@@ -45,7 +45,7 @@ async def post_buttons(room: Room, buttons: Sequence[int], account: Account = BE
 
 
 async def earn_marks(room: Room) -> list[int]:
-    """Let Ben get stuck, and return his marked guess: in place, elsewhere, and then absent."""
+    """Guess as Ben until a guess is marked. Return it: one correct, one misplaced, rest absent."""
     round_ = await room.round()
     secret = await secret_buttons(room)
     others = [button for button in range(round_.size.emoji) if button not in secret]

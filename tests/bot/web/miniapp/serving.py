@@ -25,7 +25,7 @@ async def serve_local_miniapp(
     access = LocalAccess(services, room.id, account)
     key = secrets.token_bytes(32)
     miniapp = MiniApp(services, GuessIntake(services), access, key, is_in_telegram=False)
-    # The one account stands for many players, and plays faster than a person.
+    # Raise the rate limit, because one account simulates many fast players.
     miniapp._requests = Quota("1000 per second", services.metrics, Rejection.MINIAPP_RATE)
     stop = asyncio.Event()
     async with serve("127.0.0.1:0", miniapp.app) as port:

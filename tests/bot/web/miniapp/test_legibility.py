@@ -15,7 +15,7 @@ pytestmark = pytest.mark.slow
 
 
 MIN_PIXELS: Final = 40
-"""Of a tile of 40 px. An outline that stands out has more."""
+"""Minimum number of high-contrast pixels in a 40 px tile. A visible outline exceeds this."""
 _DRAW_TILES: Final = """([emoji, marks]) => {
     const tiles = marks.flatMap(mark => emoji.map(each => `<i class="${mark}">${each}</i>`));
     document.body.innerHTML = `<div class="row">${tiles.join("")}</div><style>

@@ -1,4 +1,4 @@
-"""Other processes see what a process reports, for as long as it is recent."""
+"""Heartbeat data is visible to other processes until it expires."""
 
 import json
 from collections.abc import Callable

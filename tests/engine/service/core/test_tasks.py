@@ -9,7 +9,7 @@ from bot.settings import load_settings
 async def test_closing_services_cancels_background_tasks(
     redis_url: str, migrated_database_url: str
 ) -> None:
-    """Such a task would open a new connection to the database, which nothing closes."""
+    """A leftover task would open a new database connection and leak it."""
     tasks_before = asyncio.all_tasks()
     async with open_services(load_settings(), redis_url, migrated_database_url) as services:
 

@@ -1,4 +1,4 @@
-"""Plays dailies on chosen dates."""
+"""Helpers for playing the daily puzzle on chosen dates."""
 
 from collections.abc import Callable
 from datetime import date, datetime, time, timedelta
@@ -57,7 +57,7 @@ async def change_digest(group: Room, **changes: str | int | None) -> None:
 
 
 async def play(services: Services, account: Account, wrong_guesses: int = 0) -> None:
-    """Open the daily in the private chat. Six wrong guesses lose it, and fewer solve it."""
+    """Play the daily puzzle in the private chat. Six wrong guesses lose it; fewer solve it."""
     private = private_chat(services, account)
     await private.post("/today", account, message_id=services.clock.now_ms())
     guesses = [await private.wrong(number) for number in range(wrong_guesses)]

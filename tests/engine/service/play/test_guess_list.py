@@ -51,7 +51,7 @@ async def test_guess_list_includes_hinted_guesses_outside_the_top_twenty(room: R
 async def test_guess_list_breaks_ties_the_same_way_as_the_board(room: Room) -> None:
     await room.post("/newgame")
     room_id = (await room.round()).room
-    await room.services.guesses.of(room_id).limit(room_id, ceiling=1)  # turns decide the order
+    await room.services.guesses.of(room_id).limit(room_id, ceiling=1)  # forces round-robin order
     await send(room, "aefg abef")
     await send(room, "abeg", BEN)
     await score_all(room.services)

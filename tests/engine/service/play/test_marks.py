@@ -31,7 +31,7 @@ async def test_miss_count_spans_batches_and_excludes_duplicate_and_unranked_gues
 
 
 async def test_misses_count_in_the_order_of_arrival_within_a_batch(room: Room) -> None:
-    """By turns, Ben's guess would come second, and Ana's next guess would not beat it."""
+    """In round-robin order, Ben's guess would be second and Ana's next guess would not beat it."""
     await room.post("/newgame")
     await send(room, "aefg abeg")
     await send(room, "abef", BEN)
@@ -48,7 +48,7 @@ async def test_misses_count_in_the_order_of_arrival_within_a_batch(room: Room) -
 async def test_hinted_guess_is_listed_once_even_if_it_is_the_latest(room: Room) -> None:
     await room.post("/newgame")
     room_id = (await room.round()).room
-    await room.services.guesses.of(room_id).limit(room_id, ceiling=1)  # turns decide the order
+    await room.services.guesses.of(room_id).limit(room_id, ceiling=1)  # forces round-robin order
     await send(room, "aefg aegh aehg aehf")
     await send(room, "abef", BEN)
     await score_all(room.services)

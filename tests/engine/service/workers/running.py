@@ -1,4 +1,4 @@
-"""Runs the workers of a process beside a test."""
+"""Runs the workers in the background during a test."""
 
 from contextlib import AbstractAsyncContextManager
 
