@@ -1,4 +1,4 @@
-"""``make flood``: floods a room, and checks that it is served and the others don't notice."""
+"""Entry point of ``make flood``, which floods one room and measures latency in the others."""
 
 import signal
 import sys
@@ -15,8 +15,8 @@ def _run(options: Options) -> int:
     for warning in options.warnings:
         sys.stderr.write(f"flood: {warning}\n")
     try:
-        from loadtest.report import Report  # noqa: PLC0415 - a wrong option is reported at once
-        from loadtest.runner import run_specs  # noqa: PLC0415 - the same
+        from loadtest.report import Report  # noqa: PLC0415 - slow import, so parse options first
+        from loadtest.runner import run_specs  # noqa: PLC0415 - as above
     except ModuleNotFoundError as error:
         raise UsageError(f"{error.name} is not installed; `make flood` installs it") from None
 
@@ -41,6 +41,6 @@ def main(arguments: list[str]) -> int:
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGINT, signal.default_int_handler)  # background jobs ignore it
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # background jobs ignore SIGINT
     signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
     sys.exit(main(sys.argv[1:]))

@@ -1,4 +1,4 @@
-"""Measures how busy this machine is, and how much of that is the test's own work."""
+"""Measures total CPU usage, and how much of it comes from processes outside the load test."""
 
 import time
 from contextlib import suppress
@@ -9,7 +9,7 @@ from loadtest.measurements import CpuUse
 
 
 class CpuMeter:
-    """Measures from its creation. The test's own work is that of this process and its children."""
+    """Measures CPU usage since its creation. This process and its children count as the test."""
 
     def __init__(self) -> None:
         psutil.cpu_percent()  # starts the interval
@@ -17,7 +17,7 @@ class CpuMeter:
         self._own_s = _read_own_cpu_s()
 
     def read(self) -> CpuUse:
-        """Call this once, before the next meter is created."""
+        """Return the average CPU usage. Call this only once, before creating the next meter."""
         cores = psutil.cpu_count() or 1
         busy = psutil.cpu_percent() / 100 * cores
         own_s = _read_own_cpu_s() - self._own_s

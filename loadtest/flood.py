@@ -1,4 +1,4 @@
-"""Works out what became of the flood."""
+"""Summarizes how many flood updates were processed, rejected or still pending."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -11,13 +11,13 @@ _REFUSALS: Final = {409, 429}
 
 @dataclass(slots=True)
 class Offer:
-    """One update of the flood. Times are those of ``time.perf_counter``.
+    """One update sent as part of the flood. Timestamps come from ``time.perf_counter``.
 
     Attributes:
-        request_id: empty for a press.
-        scored_s: when the typed guess was scored, or the press got its toast.
-        is_dropped: it was still at Telegram when the flood ended.
-        is_garbled: the toast showed other emoji than the player had tapped.
+        request_id: The idempotency key of a text message. Empty for a button press.
+        scored_s: When the guess was scored or the callback query was answered.
+        is_dropped: Whether the update was still pending in Telegram when the flood ended.
+        is_garbled: Whether the toast showed different emoji from those the player pressed.
     """
 
     sent_s: float
@@ -29,7 +29,7 @@ class Offer:
 
 
 class Response(NamedTuple):
-    """A response of the Mini App. The status is 0 if the connection failed."""
+    """An HTTP response from the Mini App. The status is 0 if the connection failed."""
 
     status: int
     latency_ms: float
@@ -42,10 +42,10 @@ class Response(NamedTuple):
 
 
 def summarize_offers(offers: Sequence[Offer], ended_s: float) -> Flood:
-    """Count the offers as of the flood's end. Call this once the bot has emptied its queues.
+    """Summarize the updates as of the end of the flood. Call this after the queues have drained.
 
-    An update that reached the bot but was never answered counts as refused. That includes a press
-    that took effect too late for its toast.
+    An update that reached the bot but got no result counts as rejected. This includes button
+    presses that were applied too late to answer the callback query.
     """
     scored = 0
     latencies_ms = []
@@ -54,7 +54,7 @@ def summarize_offers(offers: Sequence[Offer], ended_s: float) -> Flood:
             if offer.scored_s <= ended_s:
                 scored += 1
             latencies_ms.append((offer.scored_s - offer.sent_s) * 1000)
-        elif offer.is_dropped:  # it has waited at least this long
+        elif offer.is_dropped:  # a lower bound on the latency
             latencies_ms.append((ended_s - offer.sent_s) * 1000)
     return Flood(
         offered=len(offers),
@@ -67,7 +67,7 @@ def summarize_offers(offers: Sequence[Offer], ended_s: float) -> Flood:
 
 
 def summarize_responses(offered: int, responses: Sequence[Response]) -> Flood:
-    """Count Mini App requests. A request that found no free connection counts as waiting."""
+    """Summarize Mini App requests. Those skipped for lack of a connection count as waiting."""
     latencies_ms = [each.latency_ms for each in responses if 200 <= each.status < 400]
     return Flood(
         offered=offered,

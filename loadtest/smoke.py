@@ -1,6 +1,6 @@
-"""``make smoke``: runs one short flood through to its report, and judges only its counts.
+"""Smoke test for ``make smoke``: runs a short load test and checks that no guess was lost.
 
-The load test's own verdict depends on timing, so a slow machine could change it.
+It ignores the load test verdict, which depends on timing and would be flaky on slow machines.
 """
 
 import json
@@ -13,11 +13,11 @@ from typing import Final
 from loadtest.__main__ import EXIT_CODES, main
 
 _FLOOD: Final = "--scenario guesses --rooms 10 --rate 50 --duration 3"
-"""The lanes can hold this whole flood, so even a slow bot must not refuse a guess."""
+"""This load fits within the queue caps, so even a slow bot must not reject any guess."""
 
 
 def find_problems(folder: Path) -> list[str]:
-    """Return what is wrong with the report of one run: missing files, or lost guesses."""
+    """Check the report of a single run for missing files and lost guesses."""
     names = ("results.json", "flood.png", "report.html")
     missing = [f"{name} is missing" for name in names if not (folder / name).exists()]
     if missing:
@@ -36,7 +36,7 @@ def find_problems(folder: Path) -> list[str]:
 
 
 def _check() -> None:
-    folder = Path(tempfile.mkdtemp(prefix="codemojex-smoke-"))  # holds no earlier report
+    folder = Path(tempfile.mkdtemp(prefix="codemojex-smoke-"))  # avoids reading a stale report
     exit_code = main([*_FLOOD.split(), "--out", str(folder)])
     problems = find_problems(folder)
     if exit_code not in EXIT_CODES.values():

@@ -24,25 +24,25 @@ SETUPS: Final[dict[Setup, str]] = {
     "staging": "your own installation",
 }
 _QUIET_INTERVAL_S: Final = 6
-"""A group gets 18 answers a minute. Much faster guesses would measure that rate limit."""
+"""Seconds between guesses in a quiet room, well within the limit of 18 messages/min per group."""
 _MAX_QUIET_RATE: Final = 10
-"""Guesses per second of all quiet rooms together. It is low, to leave CPU time for the flood."""
+"""The maximum total guesses/s from quiet rooms. It is kept low to leave CPU time for the flood."""
 _OVERHEAD_S: Final = 25
-"""Roughly how long a run takes to start, settle and stop on two cores."""
+"""The approximate startup and shutdown time of a run on two cores."""
 
 
 @dataclass(frozen=True, slots=True)
 class RunSpec:
-    """The specification of one run.
+    """The parameters of one load test run.
 
     Attributes:
-        rate: updates, requests or the crowd's guesses per second, of all flooding rooms
-            together. 0 means all at once.
-        rooms: the quiet rooms.
-        players: in each flooding room.
-        workers: None keeps the set-up's default.
-        ceiling: the effective ceiling. None keeps the product's default.
-        is_control: the run is only there for comparison, so its variant's fault is no failure.
+        rate: Updates, requests or (for ``crowd``) guesses per second, across all flooding
+            rooms. 0 sends everything in a single burst.
+        rooms: The number of quiet rooms.
+        players: The number of players in each flooding room.
+        workers: The number of worker processes, or None for the default.
+        ceiling: The effective room ceiling, or None for the default.
+        is_control: Whether this is a control run, which is exempt from the latency limits.
     """
 
     scenario: ScenarioName
@@ -60,7 +60,7 @@ class RunSpec:
     is_control: bool = False
 
     def to_control(self, variant: VariantName) -> "RunSpec":
-        """Controls have no ceiling, so runs that differ only in their ceiling share them."""
+        """Return the control run for this spec. Runs that differ only in ceiling share one."""
         return replace(self, variant=variant, ceiling=None, is_control=True)
 
     @property
@@ -69,14 +69,14 @@ class RunSpec:
 
     @property
     def worker_count(self) -> int:
-        """The worker processes that the test starts."""
+        """The number of worker processes to start."""
         if self.setup != "workers":
             return 0
         return self.workers or DEFAULT_WORKERS
 
     @property
     def choices(self) -> list[str]:
-        """The run's values of ``--workers`` and ``--ceiling``, in words."""
+        """Display labels for the ``--workers`` and ``--ceiling`` values, if they were given."""
         choices = []
         if self.workers is not None:
             choices.append(_describe_workers(self.workers))
@@ -95,7 +95,7 @@ class RunSpec:
 
     @property
     def name(self) -> str:
-        """The name of the run's folder."""
+        """The name of the output directory for this run."""
         name = f"{self.scenario}-{self.setup}-{self.via}"
         if self.variant != "fair":
             name += f"-{self.variant}"
@@ -145,7 +145,7 @@ class RunSpec:
 
     @property
     def slowdown_note(self) -> str:
-        """How the test slows the product down, or an empty text."""
+        """A note on how the test artificially slows the bot, or an empty string if it doesn't."""
         if not self.flood.store_ms:
             return ""
         return (
@@ -155,14 +155,15 @@ class RunSpec:
 
     @property
     def may_shed(self) -> bool:
-        """Whether the flood is so fast that the bot may drop a part of it unread."""
+        """Whether the bot is allowed to shed load in this run."""
         return not self.flood.is_honest and self.via == "polling" and self.rate > MUST_READ_RATE
 
     @property
     def counts_from_fetch(self) -> bool:
-        """Whether a quiet guess is timed from when the bot has fetched it.
+        """Whether quiet-room latency is measured from the moment the bot fetches the update.
 
-        Polls return updates in order, so no bot can fetch a guess before the burst ahead of it.
+        ``getUpdates`` returns updates in order, so no bot can fetch a guess before the burst that
+        precedes it.
         """
         return self.scenario == "burst" and self.via == "polling"
 
@@ -176,12 +177,12 @@ class RunSpec:
 
     @property
     def expected_s(self) -> float:
-        """Roughly how long the run takes. A backlog that clears slowly extends it."""
+        """The estimated run time in seconds. The run takes longer if a backlog clears slowly."""
         return self.quiet_interval_s + self.alone_s + self.duration_s + _OVERHEAD_S
 
 
 def describe_duration(specs: Iterable[RunSpec]) -> str:
-    """Say how long the runs take together, rounded up to minutes."""
+    """Format the estimated total run time, rounded up to whole minutes."""
     minutes = math.ceil(sum(spec.expected_s for spec in specs) / 60)
     return "about a minute" if minutes == 1 else f"about {minutes} minutes"
 
