@@ -1,5 +1,5 @@
-# Each alert fires for its cause, and stays quiet in the most similar harmless case. Each case is a program (`job`) of
-# its own. Run it: promtool test rules alerts_test.yml
+# Checks that each alert fires when it should, and not in similar harmless situations. Each case uses a separate
+# `job` label. Run with: promtool test rules alerts_test.yml
 
 rule_files: [alerts.yml]
 evaluation_interval: 1m
