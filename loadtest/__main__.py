@@ -18,7 +18,7 @@ def _run(options: Options) -> int:
         from loadtest.report import Report  # noqa: PLC0415 - slow import, so parse options first
         from loadtest.runner import run_specs  # noqa: PLC0415 - as above
     except ModuleNotFoundError as error:
-        raise UsageError(f"{error.name} is not installed; `make flood` installs it") from None
+        raise UsageError(f"{error.name} is not installed; run `make flood` to install it") from None
 
     report = Report(options.out, planned=len(options.specs))
     try:

@@ -29,8 +29,8 @@ def find_problems(folder: Path) -> list[str]:
     counts = {
         "accepted but never scored": audit["unscored"],
         "miscounted": audit["miscounted"],
-        "of the flood lost or refused": run["flood"]["refused"],
-        "unanswered": sum(not guess["is_answered"] for guess in run["measured"]["guesses"]),
+        "lost or rejected in the flooding room": run["flood"]["refused"],
+        "without a reply": sum(not guess["is_answered"] for guess in run["measured"]["guesses"]),
     }
     return [f"guesses {fate}: {count}" for fate, count in counts.items() if count]
 
@@ -44,7 +44,7 @@ def _check() -> None:
     if problems:
         sys.exit(f"smoke: {'; '.join(problems)}. See the logs in {folder}")
     shutil.rmtree(folder)
-    sys.stdout.write("smoke: passed, because no guess was lost. Timings don't count here.\n")
+    sys.stdout.write("smoke: passed, no guesses were lost. The smoke test ignores timing checks.\n")
 
 
 if __name__ == "__main__":

@@ -20,8 +20,8 @@ from loadtest.scenarios import (
 DEFAULT_WORKERS: Final = 3
 SETUPS: Final[dict[Setup, str]] = {
     "up": "one process on SQLite",
-    "workers": "a bot and {workers} on PostgreSQL",
-    "staging": "your own installation",
+    "workers": "one bot process and {workers} on PostgreSQL",
+    "staging": "an existing installation",
 }
 _QUIET_INTERVAL_S: Final = 6
 """Seconds between guesses in a quiet room, well within the limit of 18 messages/min per group."""
@@ -124,24 +124,25 @@ class RunSpec:
 
     @property
     def pace(self) -> str:
-        pace = f"{self.rate:,} a second" if self.rate else "all at once"
+        unit = "guesses" if self.scenario == "crowd" else self.flood.sends
+        pace = f"{self.rate:,} {unit}/s" if self.rate else "single burst"
         if self.scenario == "crowd":
-            return f"{self.players:,} people, {pace}"
+            return f"{self.players:,} players, {pace}"
         if self.flooding_rooms > 1:
-            return f"{pace} in {self.flooding_rooms} rooms"
+            return f"{pace} across {self.flooding_rooms} rooms"
         return pace
 
     @property
     def installation(self) -> str:
         setup = SETUPS[self.setup].format(workers=_describe_workers(self.worker_count))
-        text = f"{setup}, by {self.via}"
+        text = f"{setup}, {self.via} mode"
         if self.round_trip_ms:
-            text += f", {self.round_trip_ms:,} ms to Telegram and back"
+            text += f", {self.round_trip_ms:,} ms round trip to Telegram"
         return text
 
     @property
     def description(self) -> str:
-        return f"{self.pace}, beside {self.rooms} quiet rooms; {self.installation}"
+        return f"Load: {self.pace}, plus {self.rooms} quiet rooms. Setup: {self.installation}."
 
     @property
     def slowdown_note(self) -> str:
@@ -150,7 +151,7 @@ class RunSpec:
             return ""
         return (
             "Scoring is paused to build the backlog, and the database is slowed to "
-            f"{self.flood.store_ms} ms a guess."
+            f"{self.flood.store_ms} ms per guess."
         )
 
     @property

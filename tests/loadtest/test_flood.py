@@ -23,7 +23,7 @@ def test_every_sent_guess_is_counted_as_scored_rejected_or_waiting() -> None:
 
 def test_miniapp_requests_without_response_are_counted_as_waiting() -> None:
     flood = summarize_responses(5, [Response(200, 30), Response(429, 1), Response(409, 1)])
-    assert flood.describe() == "1 of 5 scored, 2 refused, 2 waiting, p95 30 ms"
+    assert flood.describe() == "1 of 5 processed, 2 rejected, 2 pending, p95 30 ms"
 
 
 def test_miniapp_rejections_are_not_counted_as_load_generator_errors() -> None:
