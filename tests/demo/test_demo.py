@@ -272,7 +272,7 @@ async def test_demo_bot_exception_is_shown_with_its_message(
         async with connect(bot.environ()["REDIS_URL"]) as redis:
             guesses = Lanes(redis, GUESS_QUEUE, job_kind="JOB")
             await guesses.enqueue(from_name("ROM", "room"), from_name("JOB", "job"), b"{}")
-        message = "UnreadableGuessError: another version wrote this guess"
+        message = "UnreadableGuessError: unsupported guess payload format"
         await wait_until(lambda: message in read_errors(capfd), "the message is shown")
 
 

@@ -25,7 +25,7 @@ async def initialize_bot(bot: Bot, stop: asyncio.Event) -> bool:
     Raises:
         UnknownTokenError: If Telegram rejects the token.
     """
-    todo = "the bot keeps trying; check the network, any proxy and CODEMOJEX_TELEGRAM_API"
+    todo = "retrying; check the network, the proxy settings and CODEMOJEX_TELEGRAM_API"
     retry = retry_telegram("telegram_unavailable", stop, todo=todo)
     return await retry(attempt_call, bot.initialize, stop)
 
@@ -53,7 +53,7 @@ async def configure_account(bot: Bot, settings: Settings, stop: asyncio.Event) -
         todo = READ_GROUPS if settings.read_groups else STOP_READING_GROUPS
         _log.warning("bot_settings_unchanged", error=error.message, todo=todo)
     if bot.can_read_all_group_messages:
-        note = "the bot receives all texts of its groups, and stores only guesses and commands"
+        note = "the bot receives all group messages, but stores only guesses and commands"
         _log.info("groups_are_read", note=note)
 
 

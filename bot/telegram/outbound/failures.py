@@ -40,7 +40,7 @@ def classify(
         case Forbidden():
             return delivery.ChatGone(error.message)
         case InvalidToken():
-            return delivery.Postponed(30_000, "Telegram doesn't know the token")
+            return delivery.Postponed(30_000, "Telegram rejected the bot token")
         case BadRequest() if _has_any(error, _CHAT_GONE):
             return delivery.ChatGone(error.message)
         case BadRequest() if _has_any(error, _TOPIC_GONE):

@@ -134,7 +134,7 @@ class Heartbeat:
             if await self.write(node, now_ms, "NX"):
                 return node
         raise RuntimeError(
-            f"all {ids.NODES} node numbers are leased: stop some processes, or wait a minute"
+            f"all {ids.NODES} node numbers are in use: stop some processes, or wait a minute"
         )
 
     async def write(self, node: int, now_ms: int, *options: str) -> bool:

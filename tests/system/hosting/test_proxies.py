@@ -86,7 +86,7 @@ async def test_proxy_may_take_six_seconds_to_connect(
     async with await asyncio.start_server(answer_late, "127.0.0.1", 0) as proxy:
         _, port = proxy.sockets[0].getsockname()
         monkeypatch.setenv("HTTPS_PROXY", f"http://127.0.0.1:{port}")
-        with pytest.raises(NotSentError, match="the proxy answered 418"):
+        with pytest.raises(NotSentError, match="the proxy returned HTTP 418"):
             await call_get_me(telegram, "https://telegram.invalid")
 
 
@@ -228,6 +228,6 @@ async def test_invalid_proxy_is_rejected_without_leaking_its_password(
     telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch, proxy: str
 ) -> None:
     monkeypatch.setenv("ALL_PROXY", proxy)
-    with pytest.raises(ProgramError, match="ALL_PROXY can't be used: write it as") as refused:
+    with pytest.raises(ProgramError, match="ALL_PROXY is invalid: expected") as refused:
         await call_get_me(telegram)
     assert "hunter2" not in str(refused.value)

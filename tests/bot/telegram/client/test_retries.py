@@ -12,7 +12,7 @@ from bot.telegram.client.retries import retry_telegram
 @pytest.mark.parametrize(
     ("error", "longest_s"),
     [
-        (NotSentError("a gateway answered 502"), 2),
+        (NotSentError("a gateway returned HTTP 502"), 2),
         (TimedOut(), 2),
         (Conflict("terminated by other getUpdates request"), 30),
         (BadRequest("bad webhook"), 30),

@@ -118,7 +118,7 @@ class _Telegram:
         if needed_s > left_s and line.is_buffered:
             raise TimedOut
         if needed_s > left_s or size > line.max_bytes:
-            raise CutResponseError("the response broke off")
+            raise CutResponseError("incomplete response")
 
 
 class _Lock:
