@@ -61,8 +61,8 @@ class HeartbeatRecord:
         roles: ``bot``, ``worker`` or both. Empty for CLI commands and stopped processes.
         events: The expiry time of each recent event.
         scored: The number of guesses scored in the last minute, by room ID.
-        guess_times: Scoring latencies from the last minute.
-        answer_times: Reply latencies of typed guesses from the last minute.
+        scoring_latency: Scoring latencies from the last minute.
+        reply_latency: Reply latencies of typed guesses from the last minute.
         rejections: Counts keyed by minutes since the Unix epoch, then by ``Rejection`` label.
         pending_at_telegram: The pending update count from Telegram. None without a webhook.
         webhook_refusal: The error message if Telegram rejected the webhook.
