@@ -123,7 +123,9 @@ class Installation:
         deadline_s = time.monotonic() + _START_S
         while b"is ready" not in log.read_bytes()[seen:]:
             if self.processes[name].poll() is not None:
-                raise ProgramError(f"{name} ended at its start: {read_last_line(log.read_text())}")
+                raise ProgramError(
+                    f"{name} exited during startup: {read_last_line(log.read_text())}"
+                )
             if time.monotonic() > deadline_s:
                 raise ProgramError(
                     f"{name} was not ready within {_START_S} s; try again on a less busy machine"

@@ -51,7 +51,7 @@ async def wait_until(
         waited_ms = (time.monotonic() - started_s) * 1000
         if waited_ms > timeout_ms:
             raise AssertionError(
-                f"waited {timeout_ms} ms in vain until {description}; last answer {answer!r}"
+                f"timed out after {timeout_ms} ms waiting until {description}; got {answer!r}"
             )
         backoff_ms = min(waited_ms / 10, _MAX_BACKOFF_MS)
         await asyncio.sleep(max(poll_ms, backoff_ms) / 1000)

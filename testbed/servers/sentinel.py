@@ -88,7 +88,9 @@ async def run_sentinels(data_dir: Path) -> AsyncIterator[Sentinels]:
             sentinels[port] = stack.enter_context(process)
             stack.callback(process.kill)
         for port in sentinels:
-            await wait_until(partial(_knows_all, port), "the sentinels meet", _READY_MS, poll_ms=50)
+            await wait_until(
+                partial(_knows_all, port), "the sentinels are ready", _READY_MS, poll_ms=50
+            )
         yield Sentinels(nodes, sentinels)
 
 

@@ -40,7 +40,7 @@ async def test_starting_process_exits_when_its_parent_is_killed(tmp_path: Path) 
 @pytest.mark.parametrize(
     ("program", "start_s", "problem"),
     [
-        ("raise SystemExit('first line\\nno token')", 600, "^bot ended at its start: no token$"),
+        ("raise SystemExit('first line\\nno token')", 600, "^bot exited during startup: no token$"),
         ("import time; time.sleep(600)", 0, "^bot was not ready within 0 s; .*$"),
     ],
 )

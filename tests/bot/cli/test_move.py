@@ -183,7 +183,7 @@ async def test_move_to_postgres_preserves_all_rows_guesses_updates_and_messages(
         stop.set()
 
     async with open_home(tmp_path / HOME) as old:
-        assert await read_rows(old) == rows, "the operator can go back"
+        assert await read_rows(old) == rows, "the source data is unchanged"
 
 
 @pytest.mark.usefixtures("backup")

@@ -84,7 +84,7 @@ async def test_acknowledged_writes_survive_sigkill_under_load(
         assert answered <= await read_keys(server)
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux limits another process")
+@pytest.mark.skipif(sys.platform != "linux", reason="prlimit is only available on Linux")
 async def test_server_exits_on_a_full_disk_and_recovers_once_space_is_freed(
     tmp_path: Path,
 ) -> None:

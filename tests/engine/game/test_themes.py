@@ -22,7 +22,7 @@ def test_theme_emoji_are_portable_and_unambiguous(theme: Theme) -> None:
         assert emoji.EMOJI_DATA[each]["status"] == emoji.STATUS["fully_qualified"]
         assert emoji.EMOJI_DATA[each]["E"] <= 12, f"{each}: old clients do not draw it"
         assert not _REFUSED.search(each), (
-            f"{each}: joined, a flag, a keycap, or it takes a skin tone"
+            f"{each}: ZWJ sequences, flags, keycaps and skin tone bases are not supported"
         )
         assert len(strip_invisible(each)) == 1, f"{each}: the parser reads single characters"
     assert len(set(theme.emoji)) == len(theme.emoji)

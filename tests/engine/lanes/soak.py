@@ -241,7 +241,7 @@ async def main() -> None:
             for seed in range(options.seed, options.seed + options.steps // 1_000):
                 await redis.flushall()
                 await Soak(redis, seed).run(1_000)
-                print(f"seed {seed}: 1000 steps agree with the model", flush=True)  # noqa: T201
+                print(f"seed {seed}: 1000 steps match the model", flush=True)  # noqa: T201
 
 
 if __name__ == "__main__":

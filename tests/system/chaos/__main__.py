@@ -51,8 +51,8 @@ async def run(troubles: Sequence[str], seed: str, *, is_polling: bool) -> list[O
 
 def _report(outcome: Outcome) -> None:
     counts = (
-        f"{outcome.guesses} guesses, {outcome.repeated} reveals repeated, "
-        f"{outcome.spare_boards} spare boards"
+        f"{outcome.guesses} guesses, {outcome.repeated} duplicate round-over messages, "
+        f"{outcome.spare_boards} orphaned boards"
     )
     if outcome.commands:
         counts = f"{outcome.commands} commands"
@@ -68,10 +68,10 @@ def main() -> int:
         "--rounds",
         type=int,
         default=30,
-        help="rounds with a kill; some with pauses and other troubles are added",
+        help="number of SIGKILL rounds; rounds with pauses and other faults are added",
     )
     parser.add_argument(
-        "--seed", default=secrets.token_hex(4), help="repeat the troubles of an earlier run"
+        "--seed", default=secrets.token_hex(4), help="random seed, to reproduce an earlier run"
     )
     options = parser.parse_args()
     configure_logs("error", "console")
@@ -89,7 +89,8 @@ def main() -> int:
     spare_boards = sum(outcome.spare_boards for outcome in outcomes)
     sys.stdout.write(
         f"{len(outcomes)} rounds, {guesses:,} guesses, {commands:,} commands: "
-        f"{breaches} breaches, {repeated} reveals seen once more, {spare_boards} spare boards\n"
+        f"{breaches} violations, {repeated} duplicate round-over messages, "
+        f"{spare_boards} orphaned boards\n"
     )
     return 1 if breaches else 0
 

@@ -30,10 +30,12 @@ _DATABASES: Final = ("sqlite", "postgres")
 
 def _parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.system.faults", description=__doc__)
-    parser.add_argument("--seed", default=secrets.token_hex(4), help="repeat an earlier run")
+    parser.add_argument(
+        "--seed", default=secrets.token_hex(4), help="random seed, to reproduce an earlier run"
+    )
     parser.add_argument("--database", choices=_DATABASES, action="append")
     parser.add_argument("--action", choices=ACTIONS, action="append")
-    parser.add_argument("--site", help="try only this site, and show the bot's log")
+    parser.add_argument("--site", help="test only this call site, and show the bot's log")
     return parser.parse_args()
 
 
@@ -69,14 +71,14 @@ def _run(options: argparse.Namespace, kind: str) -> Iterator[Report]:
                 sys.stdout.writelines(f"{finding}\n" for finding in report.findings)
                 for fault in report.missed:
                     functions = " ".join(frame.split()[1] for frame in fault.site.stack)
-                    sys.stdout.write(f"not reached: {fault.site.call} in {functions}\n")
+                    sys.stdout.write(f"call site not reached: {fault.site.call} in {functions}\n")
                 _print_summary(f"{action} on {kind}", [report])
                 yield report
 
 
 def _print_summary(title: str, reports: list[Report]) -> None:
     sys.stdout.write(
-        f"{title}: {sum(report.sites for report in reports)} sites, "
+        f"{title}: {sum(report.sites for report in reports)} call sites, "
         f"{sum(report.faults for report in reports)} faults tried, "
         f"{sum(len(report.missed) for report in reports)} not reached, "
         f"{sum(len(report.findings) for report in reports)} changed the outcome\n"
@@ -94,7 +96,7 @@ def main() -> int:
     reports: list[Report] = []
     for kind in options.database or _DATABASES:
         reports += _run(options, kind)
-    _print_summary(f"in {time.perf_counter() - began_s:.0f} s", reports)
+    _print_summary(f"finished in {time.perf_counter() - began_s:.0f} s", reports)
     return int(any(report.findings for report in reports))
 
 

@@ -40,7 +40,7 @@ Stack = tuple[str, ...]
 
 class Failure(StrEnum):
     REFUSED = "fails before it runs"
-    LOST = "loses its reply"
+    LOST = "runs but its response is lost"
 
 
 @dataclass(frozen=True, slots=True)

@@ -118,7 +118,7 @@ class Matrix:
             f"{action}, step {fault.step}: {site.call} {fault.failure}",
             *(f"    at {frame}" for frame in site.stack),
             *(f"  {problem}" for problem in problems),
-            f"  Repeat it: .venv/bin/python -m tests.system.faults {options}",
+            f"  To reproduce: .venv/bin/python -m tests.system.faults {options}",
         ]
         return "\n".join(lines)
 

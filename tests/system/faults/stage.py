@@ -119,12 +119,12 @@ class Stage:
         await clock.wait_until_quiet()
         for _ in range(_RECOVERY_S):
             if self.bot.done():
-                raise AssertionError(f"the bot has ended with {self.bot.exception()!r}")
+                raise AssertionError(f"the bot exited with {self.bot.exception()!r}")
             if acting.done() and not await self._find_work():
                 return
             await clock.skip(1)
         left = await self._find_work() or "the player's request"
-        raise AssertionError(f"after {_RECOVERY_S} s, this still waits: {left}")
+        raise AssertionError(f"after {_RECOVERY_S} s, work is still pending: {left}")
 
     async def _find_work(self) -> object:
         if self.telegram.updates:

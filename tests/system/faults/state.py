@@ -35,10 +35,12 @@ class State:
         missing = (clean.lines - self.lines).elements()
         differences = [f"missing: {line}" for line in missing if not _FIRST_SOLVER.match(line)]
         surplus = (self.lines - clean.lines).elements()
-        differences += [f"surplus: {line}" for line in surplus if not _OWN_ANSWER.fullmatch(line)]
+        differences += [
+            f"unexpected: {line}" for line in surplus if not _OWN_ANSWER.fullmatch(line)
+        ]
         for toast, expected in zip(self.toasts, clean.toasts, strict=True):
             if toast not in {"", expected}:
-                differences.append(f"the toast {toast!r} instead of {expected!r}")
+                differences.append(f"got toast {toast!r} instead of {expected!r}")
         return differences
 
 
