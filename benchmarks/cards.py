@@ -87,10 +87,10 @@ async def _ask_for_card(group: Chat) -> Message:
 async def _join_all(bot: Settings, groups: list[Chat]) -> None:
     """Join by SQL, because the bot lets one account join only ten groups a minute."""
     async with open_database(bot) as database, database.transaction() as sql:
-        player = await players.find(sql, groups[0].owner.id)
-        assert player is not None
+        player_id = await players.find(sql, groups[0].owner.id)
+        assert player_id is not None
         for room in (await rooms.find_rooms(sql, [(group.id, 0) for group in groups])).values():
-            await daily.save_member(sql, room, player, unix_ms())
+            await daily.save_member(sql, room, player_id, unix_ms())
 
 
 async def _time_guesses(guesses: list[tuple[Chat, str]], count: int) -> list[float]:

@@ -39,7 +39,7 @@ async def read_known_round(database: Database, chat: Chat) -> KnownRound:
     query = (
         select(rounds.c.id, rounds.c.theme, rounds.c.keyboard, rounds.c.secret)
         .select_from(rounds.join(rooms).join(chats))
-        .where(chats.c.chat_ref == chat.id, rounds.c.over_ms.is_(None))
+        .where(chats.c.tg_chat_id == chat.id, rounds.c.ended_ms.is_(None))
     )
     async with database.reading() as sql:
         row = (await sql.execute(query)).one()

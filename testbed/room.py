@@ -34,16 +34,18 @@ class Room:
     def __init__(
         self,
         services: Services,
-        chat_ref: int = -1001,
+        tg_chat_id: int = -1001,
         *,
-        thread: int = 0,
+        thread_id: int = 0,
         is_private: bool = False,
         has_topics: bool = False,
     ) -> None:
         self.services = services
-        self.location = ChatLocation(chat_ref, thread, f"Chat {-chat_ref}", is_private, has_topics)
+        self.location = ChatLocation(
+            tg_chat_id, thread_id, f"Chat {-tg_chat_id}", is_private, has_topics
+        )
         self._commands = CommandDispatcher(services, "codemojex_bot")
-        self._message_ids: Iterator[int] = count(1 + 1_000 * thread)
+        self._message_ids: Iterator[int] = count(1 + 1_000 * thread_id)
 
     async def post(
         self,
@@ -56,7 +58,7 @@ class Room:
     ) -> Outcome:
         """Send ``text``. Reuse a ``message_id`` to simulate redelivery."""
         id_ = next(self._message_ids) if message_id is None else message_id
-        request = Request(self.location, account, message_request_id(self.location.chat_ref, id_))
+        request = Request(self.location, account, message_request_id(self.location.tg_chat_id, id_))
 
         async def answer() -> bool | None:
             return is_admin
@@ -78,20 +80,20 @@ class Room:
 
     def press(self, account: Account) -> Request:
         """Return the request of a new button press."""
-        press = Press(account.account_ref, f"{self.location.chat_ref}-{next(self._message_ids)}")
+        press = Press(account.tg_user_id, f"{self.location.tg_chat_id}-{next(self._message_ids)}")
         return Request(self.location, account, press.request_id)
 
     async def round(self) -> Round:
         """The newest round, with its secret."""
         async with self.services.database.reading() as sql:
-            at = self.location.chat_ref, self.location.thread
+            at = self.location.tg_chat_id, self.location.thread_id
             room = (await rooms.find_rooms(sql, [at]))[at]
             round_ = await rounds.newest_round(sql, room.id)
         assert round_ is not None
         return round_
 
     async def is_over(self) -> bool:
-        return (await self.round()).over_ms is not None
+        return (await self.round()).ended_ms is not None
 
     async def secret(self) -> str:
         """The right guess."""

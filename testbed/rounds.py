@@ -22,17 +22,17 @@ _BOARD_TITLE: Final = re.compile("🧩 .* · ")
 
 
 async def start_round(
-    bot: Settings, chat: Chat, user: User, words: str = "", *, topic: int = 0
+    bot: Settings, chat: Chat, user: User, words: str = "", *, topic_id: int = 0
 ) -> tuple[str, str]:
     """Start a round, and return a right guess and a wrong one."""
-    earlier_rounds = {None, *map(find_round_id, chat.messages.values())}
+    earlier_round_ids = {None, *map(find_round_id, chat.messages.values())}
 
     def has_new_board() -> bool:
-        return any(find_round_id(board) not in earlier_rounds for board in live_boards(chat))
+        return any(find_round_id(board) not in earlier_round_ids for board in live_boards(chat))
 
-    await chat.send(user, f"/newgame {words}".strip(), topic=topic)
+    await chat.send(user, f"/newgame {words}".strip(), topic_id=topic_id)
     await wait_until(has_new_board, "the new round has a board")
-    round_ = await read_round(bot, chat, topic)
+    round_ = await read_round(bot, chat, topic_id)
     emoji = round_.theme.emoji_of(round_.secret)
     return "".join(emoji), "".join(reversed(emoji))
 
@@ -76,10 +76,10 @@ async def tap(chat: Chat, user: User, *labels: str) -> str:
     return toast.replace("\u200e", "")
 
 
-async def read_round(bot: Settings, chat: Chat, topic: int = 0) -> Round:
+async def read_round(bot: Settings, chat: Chat, topic_id: int = 0) -> Round:
     """The chat's newest round."""
     async with read_database(bot) as sql:
-        room = (await rooms.find_rooms(sql, [(chat.id, topic)]))[chat.id, topic]
+        room = (await rooms.find_rooms(sql, [(chat.id, topic_id)]))[chat.id, topic_id]
         round_ = await rounds.newest_round(sql, room.id)
     assert round_ is not None
     return round_

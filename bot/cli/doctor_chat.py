@@ -32,7 +32,7 @@ from engine.service.play.views import Board
 _INVALID_ID: Final = "doctor-test"
 """Placeholder ID suffix for the test board. It is invalid, so the buttons only show a toast."""
 _ROUND_MS: Final = 600_000
-_GENERAL_TOPIC: Final = 1
+_GENERAL_TOPIC_ID: Final = 1
 """ID of the General topic in message links. The Bot API rejects it as ``message_thread_id``."""
 _CHECK_NETWORK: Final = "check the network, any proxy and CODEMOJEX_TELEGRAM_API, and try again"
 _ADD_BOT: Final = "add the bot to the group, and unban it first if it was banned"
@@ -71,7 +71,9 @@ class _StepFailedError(Exception):
     """Raised to abort a check after a failed Bot API call has been reported."""
 
 
-async def check_chat(report: Report, settings: Settings, chat_id: int, topic: int | None) -> None:
+async def check_chat(
+    report: Report, settings: Settings, tg_chat_id: int, topic_id: int | None
+) -> None:
     """Check the bot's permissions in a chat, then send, edit and delete a test board there.
 
     Raises:
@@ -79,7 +81,7 @@ async def check_chat(report: Report, settings: Settings, chat_id: int, topic: in
     """
     async with open_bot(settings) as bot:
         with suppress(_StepFailedError):
-            await _ChatCheck(report, settings, bot).run(chat_id, topic)
+            await _ChatCheck(report, settings, bot).run(tg_chat_id, topic_id)
 
 
 class _ChatCheck:
@@ -88,7 +90,7 @@ class _ChatCheck:
         self._settings = settings
         self._bot = bot
 
-    async def run(self, chat_id: int, topic: int | None) -> None:
+    async def run(self, tg_chat_id: int, topic_id: int | None) -> None:
         """Check the token and the chat, using the new chat ID if it migrated to a supergroup.
 
         Raises:
@@ -102,29 +104,29 @@ class _ChatCheck:
                 raise UnknownTokenError from None
         self._report.ok(f"Telegram knows the token of @{self._bot.username}")
         try:
-            await self._check(chat_id, topic)
+            await self._check(tg_chat_id, topic_id)
         except ChatMigrated as error:
             self._report.ok(
-                f"the group {chat_id} has become a supergroup; its ID is now {error.new_chat_id}"
+                f"the group {tg_chat_id} has become a supergroup; its ID is now {error.new_chat_id}"
             )
-            await self._check(error.new_chat_id, topic)
+            await self._check(error.new_chat_id, topic_id)
 
-    async def _check(self, chat_id: int, topic: int | None) -> None:
-        with self._step(f"read the chat {chat_id}"):
-            chat = await self._bot.get_chat(chat_id)
+    async def _check(self, tg_chat_id: int, topic_id: int | None) -> None:
+        with self._step(f"read the chat {tg_chat_id}"):
+            chat = await self._bot.get_chat(tg_chat_id)
         if chat.type == ChatType.CHANNEL:
-            self._report.problem(f"{chat_id} is a channel; check its discussion group instead")
+            self._report.problem(f"{tg_chat_id} is a channel; check its discussion group instead")
             return
         if chat.type == ChatType.PRIVATE:
-            self._report.ok(f"{chat_id} is a private chat")
+            self._report.ok(f"{tg_chat_id} is a private chat")
         else:
             kind = "forum" if chat.is_forum else chat.type
-            self._report.ok(f'{chat_id} is the {kind} "{format_title(chat.title or "")}"')
+            self._report.ok(f'{tg_chat_id} is the {kind} "{format_title(chat.title or "")}"')
             with suppress(_StepFailedError):  # sending a board may still succeed
                 await self._check_rights(chat)
-        if topic == _GENERAL_TOPIC:
-            topic = None
-        await self._try_board(chat, topic)
+        if topic_id == _GENERAL_TOPIC_ID:
+            topic_id = None
+        await self._try_board(chat, topic_id)
 
     async def _check_rights(self, chat: ChatFullInfo) -> None:
         with self._step("read the bot's rights"):
@@ -145,7 +147,7 @@ class _ChatCheck:
         else:
             self._report.ok("the bot is a member; make it an admin if players want to type guesses")
 
-    async def _try_board(self, chat: ChatFullInfo, topic: int | None) -> None:
+    async def _try_board(self, chat: ChatFullInfo, topic_id: int | None) -> None:
         renderer = Renderer()
         board, played_board = _build_sample_boards()
         keyboard = self._build_keyboard(renderer, board)
@@ -156,12 +158,12 @@ class _ChatCheck:
                 parse_mode=ParseMode.HTML,
                 link_preview_options=NO_LINK_PREVIEW,
                 reply_markup=keyboard,
-                message_thread_id=topic,
+                message_thread_id=topic_id,
                 disable_notification=True,
             )
         where = ""
         if chat.is_forum:
-            where = f" to topic {topic}" if topic else " to the General topic"
+            where = f" to topic {topic_id}" if topic_id else " to the General topic"
         self._report.ok(f"sent a board{where}, without a sound")
         try:
             with self._step("edit the board"):
@@ -239,7 +241,7 @@ def _build_sample_boards() -> tuple[Board, Board]:
     size = rules.SIZES["classic"]  # has the largest keyboard
     drawn = rules.draw(theme, size, random.SystemRandom())
     board = Board(
-        round=RoundId(ROUND + _INVALID_ID),
+        round_id=RoundId(ROUND + _INVALID_ID),
         number=0,
         size=size,
         keyboard=theme.emoji_of(drawn.keyboard),

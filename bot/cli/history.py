@@ -1,7 +1,7 @@
 """The ``history`` command, which prints the audit log of operator actions."""
 
 from dataclasses import asdict
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 from bot.cli.servers import ROOM_ARGUMENT, AsJson, print_result, run_on_servers
 from bot.texts.operators import format_time, format_values
@@ -11,20 +11,31 @@ from engine.service.operators.status import read_history
 _MAX_ROWS: Final = 100
 
 
-def history(room: Annotated[str | None, ROOM_ARGUMENT] = None, *, as_json: AsJson = False) -> None:
+def history(
+    room_id: Annotated[str | None, ROOM_ARGUMENT] = None, *, as_json: AsJson = False
+) -> None:
     """Show the last 100 actions of operators, in all rooms or in one room."""
-    entries = run_on_servers(lambda services: read_history(services, _MAX_ROWS, room))
+    entries = run_on_servers(lambda services: read_history(services, _MAX_ROWS, room_id))
     entries.reverse()
-    data = [asdict(entry) for entry in entries]
+    data = [_serialize_entry(entry) for entry in entries]
     lines = [_format_entry(entry) for entry in entries]
     print_result(data, lines or ["No operator has changed anything."], as_json=as_json)
+
+
+def _serialize_entry(entry: HistoryEntry) -> dict[str, Any]:
+    data = asdict(entry)
+    # Scripts depend on these JSON keys, so they differ from the attribute names.
+    action = data["action"]
+    action["verb"] = action.pop("action_type")
+    action["player"] = action.pop("player_id")
+    return data
 
 
 def _format_entry(entry: HistoryEntry) -> str:
     action = entry.action
     operator = f"{entry.operator.name} ({entry.operator.tool})"
-    command = f"{action.verb} {action.target}"
-    if action.player is not None:
-        command += f" {action.player}"
+    command = f"{action.action_type} {action.target}"
+    if action.player_id is not None:
+        command += f" {action.player_id}"
     change = f"{format_values(action.before)} -> {format_values(action.after)}"
     return f"{format_time(entry.at_ms)}  {operator}  {command}  {change}"

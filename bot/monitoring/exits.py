@@ -56,5 +56,5 @@ async def forget_exit(settings: Settings) -> bool:
 
 
 def _build_key(settings: Settings) -> str:
-    assert settings.bot_ref is not None  # noqa: S101 - alerts need a token
-    return redis_keys.last_exit(settings.bot_ref)
+    assert settings.tg_bot_id is not None  # noqa: S101 - alerts need a token
+    return redis_keys.last_exit(settings.tg_bot_id)

@@ -38,11 +38,11 @@ class Action:
     ``player_id`` is set if a drain was limited to one player's guesses.
     """
 
-    verb: ActionType
+    action_type: ActionType
     target: str
     before: Values
     after: Values
-    player: PlayerId | None = None
+    player_id: PlayerId | None = None
 
 
 @dataclass(frozen=True, slots=True)

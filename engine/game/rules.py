@@ -123,9 +123,9 @@ class Draw:
     nonce: str = field(repr=False)
 
     @property
-    def seal(self) -> str:
+    def commitment(self) -> str:
         """The hash commitment that lets players verify that the secret code was not changed."""
-        return compute_seal(self.secret, self.nonce)
+        return compute_commitment(self.secret, self.nonce)
 
 
 def draw(theme: Theme, size: Size, rng: random.Random) -> Draw:
@@ -138,6 +138,6 @@ def draw(theme: Theme, size: Size, rng: random.Random) -> Draw:
     return Draw(theme, keyboard, secret, f"{rng.getrandbits(128):032x}")
 
 
-def compute_seal(secret: Sequence[str], nonce: str) -> str:
+def compute_commitment(secret: Sequence[str], nonce: str) -> str:
     """Return the SHA-256 hex digest of the secret emoji IDs and the nonce, joined by 0x1E."""
     return hashlib.sha256("\x1e".join((*secret, nonce)).encode()).hexdigest()

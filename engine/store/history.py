@@ -23,9 +23,9 @@ async def save_action(
         "at_ms": at_ms,
         "operator": operator.name,
         "tool": operator.tool,
-        "verb": action.verb.value,
+        "action_type": action.action_type.value,
         "target": action.target,
-        "player": action.player,
+        "player_id": action.player_id,
         "before": json.dumps(action.before),
         "after": json.dumps(action.after),
     }
@@ -40,7 +40,7 @@ async def list_actions(
         sa.select(history, chats.c.title)
         .select_from(history)
         .outerjoin(rooms, rooms.c.id == history.c.target)
-        .outerjoin(chats, chats.c.id == rooms.c.chat)
+        .outerjoin(chats, chats.c.id == rooms.c.chat_id)
         .order_by(history.c.id.desc())
         .limit(limit)
     )
@@ -63,5 +63,5 @@ async def has_action_since(sql: Connection, targets: list[str], since_ms: int) -
 def _build_entry(row: sa.Row[Any]) -> HistoryEntry:
     before = json.loads(row.before)
     after = json.loads(row.after)
-    action = Action(ActionType(row.verb), row.target, before, after, row.player)
+    action = Action(ActionType(row.action_type), row.target, before, after, row.player_id)
     return HistoryEntry(row.id, row.at_ms, Operator(row.operator, row.tool), action, row.title)

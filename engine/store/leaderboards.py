@@ -25,15 +25,17 @@ _LEADERBOARD_ROWS: Final = 3
 """Rows per leaderboard, chosen so that all three leaderboards fit on a phone screen."""
 _CHECKED_ROWS: Final = 250
 """The number of top players to check for bans. This exceeds the limit of 200 ignored players."""
-_ENTRIES: Final = sa.select(leaderboards.c.player, leaderboards.c.wins, leaderboards.c.stars).where(
-    leaderboards.c.chat == sa.bindparam("chat_id"), leaderboards.c.week == sa.bindparam("week")
+_ENTRIES: Final = sa.select(
+    leaderboards.c.player_id, leaderboards.c.wins, leaderboards.c.stars
+).where(
+    leaderboards.c.chat_id == sa.bindparam("chat_id"), leaderboards.c.week == sa.bindparam("week")
 )
-_OWN_ENTRY: Final = _ENTRIES.where(leaderboards.c.player == sa.bindparam("player_id"))
+_OWN_ENTRY: Final = _ENTRIES.where(leaderboards.c.player_id == sa.bindparam("player_id"))
 
 
-async def read_wins(sql: Connection, chat: ChatId, player: PlayerId) -> int:
+async def read_wins(sql: Connection, chat_id: ChatId, player_id: PlayerId) -> int:
     """Return how many rounds a player has won in a chat, including those played alone."""
-    parameters = {"chat_id": chat, "week": _ALL_TIME_WITH_SOLO_ROUNDS, "player_id": player}
+    parameters = {"chat_id": chat_id, "week": _ALL_TIME_WITH_SOLO_ROUNDS, "player_id": player_id}
     entry = (await sql.execute(_OWN_ENTRY, parameters)).first()
     return entry.wins if entry else 0
 
@@ -41,24 +43,24 @@ async def read_wins(sql: Connection, chat: ChatId, player: PlayerId) -> int:
 _SELECT_TIME_ZONE: Final = (
     sa.select(sa.func.coalesce(daily.PLAYER_ZONE, chats.c.time_zone))
     # This join only matches private chats, where the chat ID equals the user ID.
-    .select_from(chats.outerjoin(players, players.c.account_ref == chats.c.chat_ref))
+    .select_from(chats.outerjoin(players, players.c.tg_user_id == chats.c.tg_chat_id))
     .where(chats.c.id == sa.bindparam("chat_id"))
 )
 
 
-async def read_time_zone(sql: Connection, chat: ChatId) -> str:
+async def read_time_zone(sql: Connection, chat_id: ChatId) -> str:
     """Return the IANA time zone of an existing chat. Private chats use the player time zone."""
-    return str((await sql.execute(_SELECT_TIME_ZONE, {"chat_id": chat})).scalar_one())
+    return str((await sql.execute(_SELECT_TIME_ZONE, {"chat_id": chat_id})).scalar_one())
 
 
-async def read_week(sql: Connection, chat: ChatId, calendar_ms: int) -> int:
+async def read_week(sql: Connection, chat_id: ChatId, calendar_ms: int) -> int:
     """Return the week number for a timestamp in the chat's time zone."""
-    return local_week_of(calendar_ms, await read_time_zone(sql, chat))
+    return local_week_of(calendar_ms, await read_time_zone(sql, chat_id))
 
 
-_RANKED: Final = _ENTRIES.order_by(leaderboards.c.stars.desc(), leaderboards.c.player)
+_RANKED: Final = _ENTRIES.order_by(leaderboards.c.stars.desc(), leaderboards.c.player_id)
 _CHECKED: Final = _RANKED.limit(_CHECKED_ROWS)
-_IS_VISIBLE: Final = ~is_in(leaderboards.c.player, "hidden")
+_IS_VISIBLE: Final = ~is_in(leaderboards.c.player_id, "hidden_ids")
 _LEADERS: Final = _RANKED.where(_IS_VISIBLE).limit(_LEADERBOARD_ROWS)
 _SHOWN: Final = sa.union(_LEADERS.subquery().select(), _OWN_ENTRY).subquery()
 _AHEAD: Final = _ENTRIES.with_only_columns(sa.func.count()).where(
@@ -67,28 +69,28 @@ _AHEAD: Final = _ENTRIES.with_only_columns(sa.func.count()).where(
 _TIED: Final = _ENTRIES.with_only_columns(sa.func.count()).where(
     leaderboards.c.stars == _SHOWN.c.stars, _IS_VISIBLE
 )
-_NAME: Final = sa.select(players.c.name).where(players.c.id == _SHOWN.c.player)
+_NAME: Final = sa.select(players.c.name).where(players.c.id == _SHOWN.c.player_id)
 _SELECT_WINNERS: Final = sa.select(
     _AHEAD.label("ahead"), _TIED.label("tied"), _NAME.label("name"), _SHOWN
-).order_by(_SHOWN.c.stars.desc(), _SHOWN.c.player)
+).order_by(_SHOWN.c.stars.desc(), _SHOWN.c.player_id)
 
 
 async def list_winners(
-    sql: Connection, chat: ChatId, week: int, asking: PlayerId | None
+    sql: Connection, chat_id: ChatId, week: int, requester_id: PlayerId | None
 ) -> tuple[Winner, ...]:
     """List the players with the most stars in a week, plus the requesting player.
 
     Other players who are ignored, muted or have left the chat are excluded from the ranking.
     """
-    table = {"chat_id": chat, "week": week}
+    table = {"chat_id": chat_id, "week": week}
     leaders = await sql.execute(_CHECKED, table)
-    others = [row.player for row in leaders if row.player != asking]
-    hidden = await bans.find_banned(sql, chat, others)
+    others = [row.player_id for row in leaders if row.player_id != requester_id]
+    hidden_ids = await bans.find_banned(sql, chat_id, others)
     found = await sql.execute(
-        _SELECT_WINNERS, table | {"player_id": asking, "hidden": list(hidden)}
+        _SELECT_WINNERS, table | {"player_id": requester_id, "hidden_ids": list(hidden_ids)}
     )
     rows = found.all()
-    winners = [Winner(row.ahead + 1, row.name, row.stars, player=row.player) for row in rows]
+    winners = [Winner(row.ahead + 1, row.name, row.stars, player_id=row.player_id) for row in rows]
     if len(rows) >= _LEADERBOARD_ROWS:
         last_leader = rows[_LEADERBOARD_ROWS - 1]
         listed = sum(row.stars >= last_leader.stars for row in rows)
@@ -99,34 +101,34 @@ async def list_winners(
 
 
 async def count_win(
-    sql: Connection, chat: ChatId, round_: Round, winner: PlayerId, calendar_ms: int
+    sql: Connection, chat_id: ChatId, round_: Round, winner_id: PlayerId, calendar_ms: int
 ) -> None:
     """Record a win. It only counts for the leaderboards if the round had at least two players."""
     weeks = [_ALL_TIME_WITH_SOLO_ROUNDS]
     if round_.player_count > 1:
-        this_week = await read_week(sql, chat, calendar_ms)
+        this_week = await read_week(sql, chat_id, calendar_ms)
         weeks += [ALL_TIME, this_week]
-    await _add_wins(sql, [chat], winner, weeks, round_.stars)
+    await _add_wins(sql, [chat_id], winner_id, weeks, round_.stars)
 
 
 async def count_daily_win(
-    sql: Connection, chat_ids: Collection[ChatId], player: PlayerId, day: int, guess_count: int
+    sql: Connection, chat_ids: Collection[ChatId], player_id: PlayerId, day: int, guess_count: int
 ) -> None:
     """Add a solved daily puzzle to the leaderboards of one or more chats."""
     weeks = [ALL_TIME, week_of(day)]
-    await _add_wins(sql, chat_ids, player, weeks, count_daily_stars(guess_count))
+    await _add_wins(sql, chat_ids, player_id, weeks, count_daily_stars(guess_count))
 
 
 async def _add_wins(
     sql: Connection,
     chat_ids: Collection[ChatId],
-    player: PlayerId,
+    player_id: PlayerId,
     weeks: Collection[int],
     stars: int,
 ) -> None:
     rows = [
-        {"chat": chat, "player": player, "week": week, "wins": 1, "stars": stars}
-        for chat, week in product(chat_ids, weeks)
+        {"chat_id": chat_id, "player_id": player_id, "week": week, "wins": 1, "stars": stars}
+        for chat_id, week in product(chat_ids, weeks)
     ]
     await insert_rows(sql, leaderboards, rows, _add_win)
 
@@ -136,4 +138,6 @@ def _add_win(insertion: Insert) -> Insertion:
         "wins": leaderboards.c.wins + 1,
         "stars": leaderboards.c.stars + insertion.excluded.stars,
     }
-    return insertion.on_conflict_do_update(index_elements=["chat", "week", "player"], set_=changes)
+    return insertion.on_conflict_do_update(
+        index_elements=["chat_id", "week", "player_id"], set_=changes
+    )

@@ -21,18 +21,18 @@ _DUE_AT_ONCE: Final = 0
 class PauseScope(NamedTuple):
     """The target of a pause: a single room, or all topics in the chat if ``room_id`` is None."""
 
-    chat: ChatId
-    room: RoomId | None
+    chat_id: ChatId
+    room_id: RoomId | None
 
     @property
     def table(self) -> sa.Table:
-        return chats if self.room is None else rooms
+        return chats if self.room_id is None else rooms
 
 
 async def _update(sql: Connection, scope: PauseScope, *conditions: Any, **values: Any) -> bool:
     """Update the room or chat row. Return False if it doesn't match the conditions."""
     table = scope.table
-    row_id = scope.room or scope.chat
+    row_id = scope.room_id or scope.chat_id
     change = sa.update(table).where(table.c.id == row_id, *conditions).values(values)
     updated = await sql.execute(change.returning(table.c.id))
     return updated.first() is not None
@@ -41,13 +41,13 @@ async def _update(sql: Connection, scope: PauseScope, *conditions: Any, **values
 async def save(sql: Connection, scope: PauseScope, pause: Pause) -> None:
     """Start a pause, or overwrite the admin and end time of an existing one."""
     await _update(
-        sql, scope, paused_by_chat=True, paused_by=pause.admin, pause_ends_ms=pause.ends_ms
+        sql, scope, paused_by_chat=True, paused_by_id=pause.admin_id, pause_ends_ms=pause.ends_ms
     )
 
 
-async def has_paused_room(sql: Connection, chat: ChatId) -> bool:
+async def has_paused_room(sql: Connection, chat_id: ChatId) -> bool:
     """Return whether an admin has paused any individual room in a chat."""
-    query = sa.select(rooms.c.id).where(rooms.c.chat == chat, rooms.c.paused_by_chat).limit(1)
+    query = sa.select(rooms.c.id).where(rooms.c.chat_id == chat_id, rooms.c.paused_by_chat).limit(1)
     return (await sql.execute(query)).first() is not None
 
 
@@ -55,13 +55,13 @@ async def lift_early(sql: Connection, scope: PauseScope) -> None:
     """End a pause early, and mark it as expired so that the queue gets resumed."""
     is_paused = scope.table.c.paused_by_chat
     await _update(
-        sql, scope, is_paused, paused_by_chat=False, paused_by=None, pause_ends_ms=_DUE_AT_ONCE
+        sql, scope, is_paused, paused_by_chat=False, paused_by_id=None, pause_ends_ms=_DUE_AT_ONCE
     )
 
 
 _NOW: Final = sa.bindparam("now_ms", type_=rooms.c.pause_ends_ms.type)
 _SELECT_DUE: Final = sa.union_all(
-    sa.select(rooms.c.chat, rooms.c.id).where(rooms.c.pause_ends_ms <= _NOW),
+    sa.select(rooms.c.chat_id, rooms.c.id).where(rooms.c.pause_ends_ms <= _NOW),
     sa.select(chats.c.id, sa.null()).where(chats.c.pause_ends_ms <= _NOW),
 ).limit(sa.bindparam("limit", type_=sa.Integer))
 
@@ -76,7 +76,7 @@ async def lift_due(sql: Connection, scope: PauseScope, now_ms: int) -> bool:
     """Lift an expired pause. Return False if it was already lifted or has been extended."""
     columns = scope.table.c
     is_due = columns.paused_by_chat & (columns.pause_ends_ms <= now_ms)
-    return await _update(sql, scope, is_due, paused_by_chat=False, paused_by=None)
+    return await _update(sql, scope, is_due, paused_by_chat=False, paused_by_id=None)
 
 
 async def forget_end(sql: Connection, scope: PauseScope) -> None:

@@ -103,7 +103,7 @@ class Message:
     sender: User | None
     text: str = ""
     entities: list[Json] = field(default_factory=list)
-    topic: int = 0
+    topic_id: int = 0
     """0 means no topic, or General in a forum."""
     reply_to: Message | None = field(default=None, repr=False)
     keyboard: list[list[Json]] = field(default_factory=list)
@@ -126,8 +126,8 @@ class Message:
     @property
     def thread_id(self) -> int:
         """The topic ID or, outside topics, the ID of the first message in the reply chain."""
-        if self.topic or self.reply_to is None or self.chat.kind != "supergroup":
-            return self.topic
+        if self.topic_id or self.reply_to is None or self.chat.kind != "supergroup":
+            return self.topic_id
         return self.reply_to.thread_id or self.reply_to.id
 
     def to_dict(self, *, with_reply: bool = True) -> Json:
@@ -144,7 +144,7 @@ class Message:
             fields["text"] = self.text
         if self.entities:
             fields["entities"] = self.entities
-        if self.topic:
+        if self.topic_id:
             fields["is_topic_message"] = True
         if thread_id := self.thread_id:
             fields["message_thread_id"] = thread_id
@@ -217,8 +217,8 @@ class Chat:
         self.title = title
         self.owner = owner
         self.members = {owner.id: Member(owner, "creator"), telegram.bot.id: Member(telegram.bot)}
-        self.topics: set[int] = set()
-        self.closed_topics: set[int] = set()
+        self.topic_ids: set[int] = set()
+        self.closed_topic_ids: set[int] = set()
         self.lets_members_write = True
         self.slow_mode_s = 0
         self.messages: dict[int, Message] = {}
@@ -255,11 +255,11 @@ class Chat:
         return message
 
     async def send(
-        self, sender: User, text: str, *, topic: int = 0, reply_to: Message | None = None
+        self, sender: User, text: str, *, topic_id: int = 0, reply_to: Message | None = None
     ) -> Message:
         """Send a message as a user."""
         message = self.create_message(sender, text, find_commands(text))
-        message.topic = topic
+        message.topic_id = topic_id
         message.reply_to = reply_to
         if self.kind == "channel":
             message.sender = None
@@ -276,11 +276,11 @@ class Chat:
             self.members[sender.id] = Member(sender)
         return await self._notify_bot(message)
 
-    async def send_service(self, sender: User, fields: Json, *, topic: int = 0) -> Message:
+    async def send_service(self, sender: User, fields: Json, *, topic_id: int = 0) -> Message:
         """Write a service message about ``sender``, such as ``{"new_chat_title": "Room"}``."""
         message = self.create_message(sender)
         message.extra = fields
-        message.topic = topic
+        message.topic_id = topic_id
         return await self._notify_bot(message)
 
     async def edit(self, message: Message, text: str) -> None:
@@ -363,12 +363,12 @@ class Chat:
 
     async def open_topic(self, user: User, name: str) -> int:
         """Open a topic of a forum, and return its id."""
-        topic = next(self._message_ids)
-        self.topics.add(topic)
+        topic_id = next(self._message_ids)
+        self.topic_ids.add(topic_id)
         await self.send_service(
-            user, {"forum_topic_created": {"name": name, "icon_color": 0}}, topic=topic
+            user, {"forum_topic_created": {"name": name, "icon_color": 0}}, topic_id=topic_id
         )
-        return topic
+        return topic_id
 
     async def set_status(self, user: User, status: Status) -> None:
         """Change the status of a user or the bot, such as ``administrator`` or ``kicked``.

@@ -9,20 +9,20 @@ from engine.ids import PlayerId, RoomId, RoundId
 FRUITS = THEMES["fruits"]
 ROUND = Round(
     id=RoundId("GAM00000000001"),
-    room=RoomId("ROM00000000001"),
+    room_id=RoomId("ROM00000000001"),
     number=1,
     size=SIZES["easy"],
     theme=FRUITS,
     keyboard=FRUITS.emoji_ids[:8],  # 🍎 🍐 🍊 🍋 🍌 🍉 🍇 🍓
     secret=FRUITS.emoji_ids[:4],
     nonce="",
-    seal="",
+    commitment="",
     opened_ms=0,
     minutes=10,
     deadline_ms=600_000,
     remaining_ms=0,
 )
-PLAYER = PlayerId("PLR00000000001")
+PLAYER_ID = PlayerId("PLR00000000001")
 OVER = RoundOver(
     reason="cracked",
     winner="Mira",
@@ -32,5 +32,5 @@ OVER = RoundOver(
     players=(PlayerSummary("Mira", 3, 400), PlayerSummary("Ben", 6, 360)),
     next_size="normal",
     player_count=2,
-    round=RoundId("RND00000000001"),
+    round_id=RoundId("RND00000000001"),
 )

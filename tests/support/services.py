@@ -21,16 +21,16 @@ PassTime = Callable[[int], None]
 
 
 async def open_room(
-    services: Services, chat_ref: int, title: str = "", guesses: int = 0
+    services: Services, tg_chat_id: int, title: str = "", guesses: int = 0
 ) -> tuple[Room, RoomId]:
     """Open a round, and send Ana's guesses."""
-    room = Room(services, chat_ref)
+    room = Room(services, tg_chat_id)
     if title:
         room.location = replace(room.location, title=title)
     await room.post("/newgame")
     for number in range(guesses):
         await room.post(await room.wrong(number))
-    return room, (await room.round()).room
+    return room, (await room.round()).room_id
 
 
 async def count_rows(services: Services, table: Table) -> int:
@@ -55,9 +55,9 @@ def contents(messages: Sequence[OutgoingMessage]) -> list[Message]:
     return [message.content for message in messages]
 
 
-async def queue_updates(services: Services, chat_ref: int, count: int) -> None:
+async def queue_updates(services: Services, tg_chat_id: int, count: int) -> None:
     """Enqueue ``count`` updates from one sender in a chat."""
-    group = group_of_chat(chat_ref)
+    group = group_of_chat(tg_chat_id)
     jobs = [Submission(group, services.ids.mint(UPDATE), b"{}") for _ in range(count)]
     await services.updates.enqueue_many(jobs, lane_cap=NO_CAP)
 

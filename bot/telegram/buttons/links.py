@@ -19,6 +19,6 @@ def link_add_to_group(bot_link: str) -> str:
     return f"{bot_link}?startgroup=play"
 
 
-def miniapp_link(username: str, key: bytes, room: RoomId) -> str:
+def miniapp_link(username: str, key: bytes, room_id: RoomId) -> str:
     """Return a signed link that opens a room in the Mini App."""
-    return f"https://t.me/{username}?startapp={room}-{sign(key, 'room', room)}"
+    return f"https://t.me/{username}?startapp={room_id}-{sign(key, 'room', room_id)}"

@@ -95,8 +95,10 @@ def _build_page(
             return [_build_choices(setting, labels, ON if view.only_admins_start else OFF)]
         case Setting.TOPIC:
             labels = {OFF: text("button_all_topics"), ON: text("button_this_topic")}
-            values_by_thread = {None: OFF, view.location.thread: ON}
-            ticked = values_by_thread.get(view.only_thread)  # None if the game is in another topic
+            values_by_thread = {None: OFF, view.location.thread_id: ON}
+            ticked = values_by_thread.get(
+                view.only_thread_id
+            )  # None if the game is in another topic
             return arrange(_build_choices(setting, labels, ticked), 1)
         case Setting.IGNORE | Setting.UNIGNORE:
             players = _build_choices(setting, _label_players(setting, view))
@@ -111,7 +113,7 @@ def _label_players(setting: Setting, view: SettingsView) -> dict[str, str]:
     labels: dict[str, str] = {}
     for each in view.players:
         name = cut(each.account.name, _MAX_NAME_LENGTH)
-        labels[each.player] = f"\u2068{name}\u2069 · {each.guess_count}"
+        labels[each.player_id] = f"\u2068{name}\u2069 · {each.guess_count}"
     return labels
 
 

@@ -3,7 +3,7 @@ local draft_key = KEYS[1] -- JSON: [IDs of the latest presses, is_sent, emoji ID
 local missed_score_key = KEYS[2]
 local newest_board_key = KEYS[3]
 local index_key = KEYS[4]
-local press = ARGV[1]
+local press_id = ARGV[1]
 local edit = ARGV[2]
 local emoji_id = ARGV[3]
 local places = tonumber(ARGV[4])
@@ -16,7 +16,7 @@ local presses, is_sent, emoji_ids = unpack(cjson.decode(saved))
 
 local function is_known_press()
   for _, known in ipairs(presses) do
-    if known == press then return true end
+    if known == press_id then return true end
   end
   return false
 end
@@ -43,7 +43,7 @@ local function save_with_press()
     redis.call('LTRIM', index_key, 0, MAX_INDEXED_DRAFTS - 1)
   end
   redis.call('EXPIRE', index_key, TTL_S)
-  table.insert(presses, press)
+  table.insert(presses, press_id)
   if #presses > MAX_PRESSES then table.remove(presses, 1) end
   redis.call('SET', draft_key, cjson.encode({ presses, is_sent, emoji_ids }), 'EX', TTL_S)
 end

@@ -15,7 +15,7 @@ local slowdown = KEYS[5]
 local recent_slowdown = KEYS[6]
 local all_calls = KEYS[7]
 local windows = { unpack(KEYS, 7) }
-local chat = ARGV[1]
+local tg_chat_id = ARGV[1]
 local window_ms = ARGV[2]
 local retry_after_ms = tonumber(ARGV[3]) -- 0 unless the response is a 429
 local max_rate = tonumber(ARGV[4]) or math.huge -- the configured global limit
@@ -29,7 +29,7 @@ local counts_until = now + COUNTS_AFTER_RESPONSE_MS
 
 local function add_to_window(window)
   -- Include the time in the member name, so the next call to this chat doesn't overwrite it.
-  call('ZADD', window, counts_until, chat .. ' ' .. time[1] .. '.' .. time[2])
+  call('ZADD', window, counts_until, tg_chat_id .. ' ' .. time[1] .. '.' .. time[2])
   call('PEXPIRE', window, COUNTS_IN_FLIGHT_MS)
 end
 
@@ -53,7 +53,7 @@ call('LPOP', log)
 call('LPUSH', log, now)
 call('PEXPIRE', log, window_ms)
 for _, window in ipairs(windows) do
-  call('ZREM', window, chat)
+  call('ZREM', window, tg_chat_id)
   add_to_window(window)
 end
 if retry_after_ms == 0 then

@@ -10,7 +10,7 @@ local bulk_calls = KEYS[5] -- only for a bulk notification
 local size = tonumber(ARGV[1])
 local window_ms = tonumber(ARGV[2])
 local gap_ms = tonumber(ARGV[3])
-local chat = ARGV[4]
+local tg_chat_id = ARGV[4]
 local headroom = tonumber(ARGV[5]) -- global rate limit slots that this call must leave free
 local max_rate = tonumber(ARGV[6]) or math.huge -- the configured global limit
 local BULK_RATE = 20
@@ -27,7 +27,7 @@ local function read_window_wait(window, limit)
 end
 
 local function add_to_window(window)
-  call('ZADD', window, now + COUNTS_IN_FLIGHT_MS, chat)
+  call('ZADD', window, now + COUNTS_IN_FLIGHT_MS, tg_chat_id)
   call('PEXPIRE', window, COUNTS_IN_FLIGHT_MS)
 end
 

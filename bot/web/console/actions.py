@@ -39,9 +39,11 @@ async def find_targets(services: Services, query: ActionQuery) -> list[Target]:
     Raises:
         HTTPException: 404 if no room matches, 400 if more than ``MAX_ROOMS`` do.
     """
-    if query.verb in {ActionType.REDRIVE, ActionType.DELETE_DEAD}:
+    if query.action_type in {ActionType.REDRIVE, ActionType.DELETE_DEAD}:
         dead = await status.read_dead_by_room(services)
-        counts = {room: len(jobs) for room, jobs in dead.items() if query.room in {None, room}}
+        counts = {
+            room_id: len(jobs) for room_id, jobs in dead.items() if query.room_id in {None, room_id}
+        }
     else:
         counts = await _count_waiting_by_room(services, query)
     if not counts:
@@ -52,16 +54,16 @@ async def find_targets(services: Services, query: ActionQuery) -> list[Target]:
         )
     rooms = await directory.read_rooms(services, counts)
     titles = {room.id: room.title for room in rooms.values()}
-    return [Target(room, titles.get(room), count) for room, count in counts.items()]
+    return [Target(room_id, titles.get(room_id), count) for room_id, count in counts.items()]
 
 
 async def _count_waiting_by_room(services: Services, query: ActionQuery) -> dict[RoomId, int]:
-    if query.room is not None:
-        room = await status.get_room(services, query.room)
+    if query.room_id is not None:
+        room = await status.get_room(services, query.room_id)
         room_ids = [room.id]
     else:
         room_ids = await overview.list_matching_rooms(services, query.room_filter, MAX_ROOMS + 1)
-    counting = [status.count_waiting(services, room_id, query.player) for room_id in room_ids]
+    counting = [status.count_waiting(services, room_id, query.player_id) for room_id in room_ids]
     counts = await asyncio.gather(*counting)
     return dict(zip(room_ids, counts, strict=True))
 
@@ -76,24 +78,24 @@ async def run_action(services: Services, operator: Operator, form: ActionForm) -
         HTTPException: 400 if the limits form is empty, or 404 if all the rooms have been deleted.
             Dead-letter actions also work on deleted rooms.
     """
-    match form.verb:
+    match form.action_type:
         case ActionType.PAUSE | ActionType.RESUME:
-            is_paused = form.verb is ActionType.PAUSE
-            for room in await _find_remaining_rooms(services, form):
-                await actions.set_room_pause(services, operator, room, is_paused=is_paused)
+            is_paused = form.action_type is ActionType.PAUSE
+            for room_id in await _find_remaining_rooms(services, form):
+                await actions.set_room_pause(services, operator, room_id, is_paused=is_paused)
         case ActionType.SET:
             changes = _read_changes(form)
-            for room in await _find_remaining_rooms(services, form):
-                await actions.set_room_limits(services, operator, room, changes)
+            for room_id in await _find_remaining_rooms(services, form):
+                await actions.set_room_limits(services, operator, room_id, changes)
         case ActionType.DRAIN:
-            for room in await _find_remaining_rooms(services, form):
-                if form.player is None:
-                    await actions.drain_updates(services, operator, room)
-                await actions.drain(services, operator, room, form.player)
+            for room_id in await _find_remaining_rooms(services, form):
+                if form.player_id is None:
+                    await actions.drain_updates(services, operator, room_id)
+                await actions.drain(services, operator, room_id, form.player_id)
         case ActionType.REDRIVE:
-            await actions.redrive(services, operator, form.rooms)
+            await actions.redrive(services, operator, form.room_ids)
         case ActionType.DELETE_DEAD:
-            await actions.delete_dead(services, operator, form.rooms)
+            await actions.delete_dead(services, operator, form.room_ids)
 
 
 async def _find_remaining_rooms(services: Services, form: ActionForm) -> list[RoomId]:
@@ -101,10 +103,10 @@ async def _find_remaining_rooms(services: Services, form: ActionForm) -> list[Ro
 
     ``/deleteme`` may have deleted a private room since the confirmation page was shown.
     """
-    rooms = await directory.read_rooms(services, form.rooms)
+    rooms = await directory.read_rooms(services, form.room_ids)
     if not rooms:
         raise HTTPException(404, "No room matches any more.")
-    return [room for room in form.rooms if room in rooms]
+    return [room_id for room_id in form.room_ids if room_id in rooms]
 
 
 def _read_changes(form: ActionForm) -> Values:

@@ -210,10 +210,10 @@ class Console:
         grant.check_form_token(self._key, fields.get("form_token", ""))
         form = queries.parse(queries.ActionForm, fields)
         await actions.run_action(self._services, Operator(grant.name, "console"), form)
-        if form.verb in {ActionType.REDRIVE, ActionType.DELETE_DEAD}:
+        if form.action_type in {ActionType.REDRIVE, ActionType.DELETE_DEAD}:
             return RedirectResponse("dead", 303)
-        if len(form.rooms) == 1:
-            return RedirectResponse(f"room?room={form.rooms[0]}", 303)
+        if len(form.room_ids) == 1:
+            return RedirectResponse(f"room?room={form.room_ids[0]}", 303)
         return RedirectResponse("history", 303)
 
 

@@ -4,22 +4,30 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Annotated, TypeVar
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, StringConstraints, ValidationError
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    BeforeValidator,
+    Field,
+    StringConstraints,
+    ValidationError,
+)
 from starlette.exceptions import HTTPException
 
 from engine.game.operations import ActionType, RoomFilter, RoomKind
 from engine.ids import ACTION, PLAYER, ROOM, ActionId, PlayerId, RoomId, check
 
 
-def _check_room_action(verb: ActionType) -> ActionType:
-    if verb is ActionType.REVOKE:
+def _check_room_action(action_type: ActionType) -> ActionType:
+    if action_type is ActionType.REVOKE:
         raise ValueError("this action does not apply to rooms")
-    return verb
+    return action_type
 
 
-_Room = Annotated[RoomId, AfterValidator(partial(check, kind=ROOM))]
-_Player = Annotated[PlayerId, AfterValidator(partial(check, kind=PLAYER))]
-_Action = Annotated[ActionId, AfterValidator(partial(check, kind=ACTION))]
+_RoomId = Annotated[RoomId, AfterValidator(partial(check, kind=ROOM))]
+_RoomIds = Annotated[list[_RoomId], BeforeValidator(lambda text: text.split())]
+_PlayerId = Annotated[PlayerId, AfterValidator(partial(check, kind=PLAYER))]
+_ActionId = Annotated[ActionId, AfterValidator(partial(check, kind=ACTION))]
 # PostgreSQL rejects text that contains NUL.
 _Text = Annotated[str, StringConstraints(strip_whitespace=True, pattern=r"^[^\x00]*$")]
 _RoomActionType = Annotated[ActionType, AfterValidator(_check_room_action)]
@@ -41,22 +49,22 @@ class RoomsQuery(BaseModel):
 class RoomQuery(BaseModel):
     """Query parameters for the room detail page."""
 
-    room: _Room
+    room_id: _RoomId = Field(alias="room")
 
 
 class HistoryQuery(BaseModel):
     """Query parameters for the history page. Defaults to the latest entries for all rooms."""
 
-    room: _Room | None = None
-    older_than: _Action | None = None
+    room_id: _RoomId | None = Field(None, alias="room")
+    older_than_id: _ActionId | None = Field(None, alias="older_than")
 
 
 class ActionQuery(RoomsQuery):
     """An action to confirm. Without a room ID, it applies to all rooms matching the filter."""
 
-    verb: _RoomActionType
-    room: _Room | None = None
-    player: _Player | None = None
+    action_type: _RoomActionType = Field(alias="verb")
+    room_id: _RoomId | None = Field(None, alias="room")
+    player_id: _PlayerId | None = Field(None, alias="player")
 
 
 class ActionForm(BaseModel):
@@ -66,9 +74,9 @@ class ActionForm(BaseModel):
     page was shown. Blank limit and plan fields leave the current values unchanged.
     """
 
-    verb: _RoomActionType
-    rooms: Annotated[list[_Room], BeforeValidator(lambda text: text.split())]
-    player: _Player | None = None
+    action_type: _RoomActionType = Field(alias="verb")
+    room_ids: _RoomIds = Field(alias="rooms")
+    player_id: _PlayerId | None = Field(None, alias="player")
     ceiling: _Text = ""
     weight: _Text = ""
     cap: _Text = ""

@@ -38,10 +38,10 @@ _WAKE_BATCH_SIZE: Final = 25
 class _Reader:
     """A connected client, and the number of guesses it has received in the current round."""
 
-    player: PlayerId
+    player_id: PlayerId
     may_have_departed: bool = True
     has_update: asyncio.Event = field(default_factory=asyncio.Event)
-    round: RoundId | None = None
+    round_id: RoundId | None = None
     guesses: int = 0
 
 
@@ -83,20 +83,20 @@ class _WatchedRoom:
 
     def lacks_guesses_for(self, reader: _Reader) -> bool:
         """Return whether the round is new to ``reader`` and the snapshot omits some guesses."""
-        if self.view is None or self.view.round is None or self.view.round.id == reader.round:
+        if self.view is None or self.view.round is None or self.view.round.id == reader.round_id:
             return False
         return self.view.round.count > len(self._guesses)
 
     def take_view_for(self, reader: _Reader) -> RoomView:
         """Return the snapshot with all loaded guesses, and record them as sent to ``reader``."""
-        reader.round = self.round_id
+        reader.round_id = self.round_id
         reader.guesses = len(self._guesses)
         return self._build_view(skipped=0)
 
     def take_update_for(self, reader: _Reader) -> bytes:
         """Encode the snapshot with the guesses ``reader`` hasn't seen, and record them as sent."""
-        if reader.round != self.round_id:
-            reader.round = self.round_id
+        if reader.round_id != self.round_id:
+            reader.round_id = self.round_id
             reader.guesses = 0
         if reader.guesses not in self._encoded:
             news = self._build_view(skipped=reader.guesses)
@@ -118,10 +118,9 @@ def _encode(view: RoomView) -> bytes:
 
 
 def _list_fields(view: Any) -> dict[str, Any]:
-    """Convert a dataclass to a dict, using the ``alias`` metadata of a field as its key if set."""
+    """Return the fields of a dataclass by name, without copying their values."""
     # ``dataclasses.asdict`` deep-copies each guess, which is slower than loading it.
-    aliases = {each.name: each.metadata.get("alias", each.name) for each in fields(view)}
-    return {alias: getattr(view, name) for name, alias in aliases.items()}
+    return {each.name: getattr(view, each.name) for each in fields(view)}
 
 
 class RoomFeed:
@@ -177,20 +176,20 @@ class RoomFeed:
         else:
             self._handle_departure(PlayerId(message["data"].decode()))
 
-    def _handle_departure(self, player: PlayerId) -> None:
+    def _handle_departure(self, player_id: PlayerId) -> None:
         for room in self._rooms.values():
             for reader in room.readers:
-                if reader.player == player:
+                if reader.player_id == player_id:
                     reader.may_have_departed = True
                     room.changed.set()
 
     def _handle_change(self, data: bytes) -> None:
-        rooms, scored = json.loads(data)
+        room_ids, scored = json.loads(data)
         for request_id, row in scored.items():
             score = self._awaited.pop(request_id, None)
             if score is not None:
                 score.set_result(row)
-        for room_id in self._rooms.keys() & set(rooms):
+        for room_id in self._rooms.keys() & set(room_ids):
             self._rooms[room_id].changed.set()
 
     def expect_score(self, request_id: RequestId) -> asyncio.Future[list[Any]]:
@@ -201,7 +200,7 @@ class RoomFeed:
         return self._awaited.setdefault(request_id, asyncio.Future())
 
     async def watch(
-        self, room_id: RoomId, player: PlayerId, has_departed: Callable[[], Awaitable[bool]]
+        self, room_id: RoomId, player_id: PlayerId, has_departed: Callable[[], Awaitable[bool]]
     ) -> AsyncGenerator[bytes, None]:
         """Yield the room state after each change, and keep-alive comments in between.
 
@@ -211,7 +210,7 @@ class RoomFeed:
         room = self._rooms.setdefault(room_id, _WatchedRoom())
         if room.following is None:
             room.following = asyncio.create_task(self._follow(room_id, room))
-        reader = _Reader(player)
+        reader = _Reader(player_id)
         room.readers.add(reader)
         if room.view is not None:
             reader.has_update.set()
@@ -241,7 +240,7 @@ class RoomFeed:
         if not room.lacks_guesses_for(reader):
             return room.take_update_for(reader)
         view = room.take_view_for(reader)
-        own_view = await add_own_guesses(self._services, view, reader.player)
+        own_view = await add_own_guesses(self._services, view, reader.player_id)
         return _encode(own_view)
 
     def _to_event(self, state: bytes) -> bytes:

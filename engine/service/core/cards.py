@@ -19,7 +19,7 @@ _CARD_TTL_MS: Final = 2 * DAY_MS
 class Card(NamedTuple):
     """Identifies a daily results message. Becomes invalid if the group becomes a supergroup."""
 
-    chat_ref: int
+    tg_chat_id: int
     message_id: int
     is_digest: bool
 
@@ -31,30 +31,30 @@ class StaleCard(NamedTuple):
     in the group's time zone.
     """
 
-    chat: ChatId
+    chat_id: ChatId
     day: int
     failed_edits: int = 0
     is_zone_change: bool = False
 
 
-async def save_card(services: Services, chat: ChatId, day: int, card: Card) -> None:
+async def save_card(services: Services, chat_id: ChatId, day: int, card: Card) -> None:
     """Save a message as the results card for a group and day, replacing any previous card."""
-    await services.redis.set(redis_keys.card(chat, day), json.dumps(card), px=_CARD_TTL_MS)
+    await services.redis.set(redis_keys.card(chat_id, day), json.dumps(card), px=_CARD_TTL_MS)
 
 
-async def find_card(services: Services, chat: ChatId, day: int) -> Card | None:
+async def find_card(services: Services, chat_id: ChatId, day: int) -> Card | None:
     """Return the results card for a group and day, or None if there isn't one."""
-    saved = await services.redis.get(redis_keys.card(chat, day))
+    saved = await services.redis.get(redis_keys.card(chat_id, day))
     if not saved:
         return None
-    *_, chat_ref, message_id, is_digest = json.loads(saved)  # 0.12.0 stored a room ID first
-    return Card(chat_ref, message_id, is_digest)
+    *_, tg_chat_id, message_id, is_digest = json.loads(saved)  # 0.12.0 stored a room ID first
+    return Card(tg_chat_id, message_id, is_digest)
 
 
-async def forget_card(services: Services, chat: ChatId, day: int, card: Card) -> None:
+async def forget_card(services: Services, chat_id: ChatId, day: int, card: Card) -> None:
     """Stop tracking a results card. Does nothing if a newer card has replaced it."""
-    if await find_card(services, chat, day) == card:
-        await services.redis.delete(redis_keys.card(chat, day))
+    if await find_card(services, chat_id, day) == card:
+        await services.redis.delete(redis_keys.card(chat_id, day))
 
 
 async def mark_stale(services: Services, cards: Collection[StaleCard], delay_ms: int = 0) -> None:

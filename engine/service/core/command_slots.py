@@ -31,14 +31,14 @@ class CommandSlots:
         self._chat_locks = WeakValueDictionary[int, asyncio.Lock]()
 
     @asynccontextmanager
-    async def acquire(self, chat_ref: int) -> AsyncIterator[None]:
+    async def acquire(self, tg_chat_id: int) -> AsyncIterator[None]:
         """Wait for a slot. A chat gets one slot at a time, however many commands it sends.
 
         Not reentrant: a nested call for the same chat would deadlock.
         """
-        is_private = chat_ref > 0  # https://core.telegram.org/api/bots/ids
+        is_private = tg_chat_id > 0  # https://core.telegram.org/api/bots/ids
         slots = self._private_slots if is_private else self._group_slots
-        async with self._chat_locks.setdefault(chat_ref, asyncio.Lock()):
+        async with self._chat_locks.setdefault(tg_chat_id, asyncio.Lock()):
             await slots.acquire()
             with ExitStack() as held:  # releases the slot once, on exit or when the timer fires
                 held.callback(slots.release)

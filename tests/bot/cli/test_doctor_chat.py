@@ -24,9 +24,9 @@ def check(telegram: FakeTelegram) -> Check:
     """Runs the check in this process, and returns its lines."""
     settings = make_settings(telegram)
 
-    async def run(chat_id: int, topic: int | None = None) -> str:
+    async def run(chat_id: int, topic_id: int | None = None) -> str:
         lines = Lines()
-        await check_chat(lines, settings, chat_id, topic)
+        await check_chat(lines, settings, chat_id, topic_id)
         return "\n".join(lines)
 
     return run
@@ -97,7 +97,7 @@ async def test_chat_check_sends_a_board_in_every_chat_type(
     telegram: FakeTelegram, check: Check, ana: User
 ) -> None:
     forum = telegram.supergroup("Forum\x1b[2J", ana, is_forum=True)
-    topic = await forum.open_topic(ana, "Games")
+    topic_id = await forum.open_topic(ana, "Games")
     await forum.set_status(telegram.bot, "administrator")
     small = telegram.group("Small", ana)
     large = await small.migrate()
@@ -106,7 +106,7 @@ async def test_chat_check_sends_a_board_in_every_chat_type(
         "is a private chat": await check(telegram.private(ana).id),
         "to the General topic": await check(forum.id),
         'the forum "Forum[2J"\nok the bot is an admin': await check(forum.id, 1),
-        f"to topic {topic}": await check(forum.id, topic),
+        f"to topic {topic_id}": await check(forum.id, topic_id),
         f"its ID is now {large.id}": await check(small.id),
         "make it an admin if players want to type": await check(large.id),
     }
@@ -114,7 +114,7 @@ async def test_chat_check_sends_a_board_in_every_chat_type(
         assert expected in output
         assert "PROBLEM" not in output
         assert output.endswith("ok deleted the board")
-    assert [sent.message.topic for sent in forum.sent if not sent.is_edit] == [0, 0, topic]
+    assert [sent.message.topic_id for sent in forum.sent if not sent.is_edit] == [0, 0, topic_id]
     telegram.assert_clean()
 
 
@@ -137,7 +137,7 @@ async def test_telegram_errors_are_shown_with_a_suggested_fix(
     blocked = telegram.private(ana)
     await blocked.set_status(telegram.bot, "kicked")
     forum = telegram.supergroup("Forum", ana, is_forum=True)
-    forum.closed_topics.add(0)
+    forum.closed_topic_ids.add(0)
     news = telegram.channel("News", ana)
     no_rights = (
         "PROBLEM the bot is a member that may not write; allow the bot to send messages in the "

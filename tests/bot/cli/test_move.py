@@ -103,7 +103,7 @@ async def read_rows(services: Services) -> dict[str, Any]:
 
 async def read_guesses(services: Services, room: Room) -> list[Any]:
     """Return the stored jobs of a room in each state."""
-    room_id = (await Room(services, room.location.chat_ref).round()).room
+    room_id = (await Room(services, room.location.tg_chat_id).round()).room_id
     inspector = services.guesses.of(room_id).inspector
     return [await inspector.browse(state, room_id) for state in State]
 

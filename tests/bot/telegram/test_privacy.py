@@ -51,8 +51,8 @@ async def test_deleted_player_leaves_no_trace_in_sql_or_redis(
         await wait_for_score(private)
         async with open_database(bot) as database:
             async with database.reading() as sql:
-                player = await players.find(sql, zelda.id)
-            traces = ("Zelda", str(zelda.id), str(player))
+                player_id = await players.find(sql, zelda.id)
+            traces = ("Zelda", str(zelda.id), str(player_id))
             stored = await _dump(database, redis_url)
             assert all(text in stored for text in traces)
 

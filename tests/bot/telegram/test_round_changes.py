@@ -41,7 +41,7 @@ async def end_without_reveal(services: Services, bot: Settings, chat: Chat) -> M
 
 
 async def send_late(services: Services, bot: Settings, chat: Chat, *contents: Message) -> None:
-    room_id = (await read_round(bot, chat)).room
+    room_id = (await read_round(bot, chat)).room_id
     room = (await read_rooms(services, [room_id]))[room_id]
     async with unit_of_work(services) as work:
         for content in contents:
@@ -178,7 +178,7 @@ async def test_delayed_messages_do_not_affect_board_or_replies_of_next_round(
 ) -> None:
     ana = group.owner
     await start_round(bot, group, ana)
-    ending = AdminAction("round_ending", "Ana", round=(await read_round(bot, group)).id)
+    ending = AdminAction("round_ending", "Ana", round_id=(await read_round(bot, group)).id)
     reveal = await end_without_reveal(services, bot, group)
     _, wrong = await start_round(bot, group, ana)
     await wait_until(lambda: len(live_boards(group)) == 1, "the first board is gone")
@@ -198,9 +198,9 @@ async def test_round_end_drops_unsent_scores_but_keeps_reply_to_late_guess(
     await start_round(bot, group, ana)
     round_id = (await read_round(bot, group)).id
     guess = ScoredGuess(("🍎", "🍌", "🍇", "🍒"), 200, "Mira", PlayerId(ids.brand(ids.PLAYER, 1)))
-    scored = GuessResult(guess, "scored", round=round_id)
-    repeated = GuessResult(guess, "again", round=round_id)
-    late = GuessResult(replace(guess, name="Olga"), "late", round=round_id)
+    scored = GuessResult(guess, "scored", round_id=round_id)
+    repeated = GuessResult(guess, "again", round_id=round_id)
+    late = GuessResult(replace(guess, name="Olga"), "late", round_id=round_id)
     reveal = await end_without_reveal(services, bot, group)
     async with hold_messages(group.telegram, redis):
         await send_late(services, bot, group, scored, repeated, late, reveal)

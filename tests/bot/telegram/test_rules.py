@@ -45,8 +45,8 @@ class Scene:
         await self.chat.send(self.chat.owner, text, reply_to=reply_to)
         await self.settle()
 
-    async def choose(self, data: str, topic: int = 0) -> None:
-        menu = await open_menu(self.chat, self.chat.owner, topic=topic)
+    async def choose(self, data: str, topic_id: int = 0) -> None:
+        menu = await open_menu(self.chat, self.chat.owner, topic_id=topic_id)
         await self.chat.press(self.chat.owner, menu, data=data)
         await self.settle()
 
@@ -56,7 +56,7 @@ class Scene:
             await self.settle()
 
     async def press(self, action: callback_data.Action) -> str:
-        in_general = [sent.message for sent in self.chat.sent if not sent.message.topic]
+        in_general = [sent.message for sent in self.chat.sent if not sent.message.topic_id]
         press = await self.chat.press(
             self.player, in_general[-1], data=callback_data.encode(action)
         )
@@ -85,7 +85,7 @@ async def by_button(scene: Scene, action: Action) -> str:
 async def by_mini_app(scene: Scene, action: Action) -> str:
     start = ""
     if scene.chat.kind != "private":
-        room_id = (await read_round(scene.bot, scene.chat)).room
+        room_id = (await read_round(scene.bot, scene.chat)).room_id
         start = miniapp_link("", scene.bot.signing_key, room_id).partition("=")[2]
     path = "round"
     body: dict[str, object] = {"id": str(time.time_ns())}

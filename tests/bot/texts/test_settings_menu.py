@@ -64,7 +64,7 @@ def test_every_menu_option_is_reachable_and_fits_a_small_phone(language: str) ->
         digest_hour=9,
         default_size="normal",
         only_admins_start=True,
-        only_thread=7,
+        only_thread_id=7,
         ignored=tuple(IgnoredPlayer(hash_account(number), f"T{number}") for number in range(40)),
         players=(RoundPlayer(PlayerId("PLR00000000001"), Account(1, "Ben"), 3),),
     )

@@ -7,7 +7,7 @@ from engine.game.rules import (
     DAILY,
     SIZES,
     Size,
-    compute_seal,
+    compute_commitment,
     count_points,
     draw,
     find_size,
@@ -48,8 +48,8 @@ def test_percentages_are_rounded_half_up() -> None:
 
 def test_commitment_is_hash_of_emoji_ids_and_nonce() -> None:
     emoji_ids = ("0000", "0100", "0200", "0300", "0400", "0500")
-    seal = compute_seal(emoji_ids, "00112233445566778899aabbccddeeff")
-    assert seal == "318ee9fd7bc2b9718a444df37750001ba96a69c2b25fb412c6061ccc4baa5f04"
+    commitment = compute_commitment(emoji_ids, "00112233445566778899aabbccddeeff")
+    assert commitment == "318ee9fd7bc2b9718a444df37750001ba96a69c2b25fb412c6061ccc4baa5f04"
 
 
 @pytest.mark.parametrize("size", SIZES.values(), ids=str)
@@ -62,7 +62,7 @@ def test_secret_has_distinct_emoji_from_its_keyboard(size: Size) -> None:
     assert drawn.secret[0] not in repr(drawn).replace(str(drawn.keyboard), "")
     assert re.fullmatch("[0-9a-f]{32}", drawn.nonce)
     assert drawn.nonce not in repr(drawn)
-    assert drawn.seal == compute_seal(drawn.secret, drawn.nonce)
+    assert drawn.commitment == compute_commitment(drawn.secret, drawn.nonce)
 
 
 def test_next_size_is_one_larger_up_to_classic() -> None:

@@ -12,8 +12,8 @@ from testbed.room import BEN, Room, or_refusal
 
 
 async def press_delete(room: Room, account: Account = BEN) -> Outcome | Refusal:
-    offer = DeletionOffer(account.account_ref, room.services.clock.now_ms() // 1_000 + 60)
-    request = Request(room.location, account, RequestId(f"press:{account.account_ref}:99"))
+    offer = DeletionOffer(account.tg_user_id, room.services.clock.now_ms() // 1_000 + 60)
+    request = Request(room.location, account, RequestId(f"press:{account.tg_user_id}:99"))
     return await or_refusal(accept_deletion(room.services, request, offer))
 
 

@@ -40,13 +40,13 @@ async def test_groups_players_and_games_are_counted_once_in_their_periods(
     await play_from(Room(services, -3), MIRA)
     pass_time(7 * DAY_MS - HOUR_MS)
     for thread in (1, 2):  # a forum is one group
-        await play_round(Room(services, -4, thread=thread, has_topics=True), ANA)
+        await play_round(Room(services, -4, thread_id=thread, has_topics=True), ANA)
     await play_round(private_chat(services, BEN), BEN)
     await play_round(Room(services, -5))  # nobody guesses
     await join_group(services, Room(services, -6).location, ANA)
     await join_group(services, Room(services, -7).location, ANA)
     async with services.database.transaction() as sql:  # this group has removed the bot
-        await sql.execute(update(chats).where(chats.c.chat_ref == -7).values(is_unreachable=True))
+        await sql.execute(update(chats).where(chats.c.tg_chat_id == -7).values(is_unreachable=True))
     await play(services, ANA, wrong_guesses=6)
     assert await count_activity(services) == Activity(
         last_24_hours=Totals(groups=2, players=2, rounds=3, dailies=1),

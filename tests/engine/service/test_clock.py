@@ -141,7 +141,7 @@ async def test_round_end_waits_for_queued_update_despite_queue_clock_skew(
 ) -> None:
     await age_jobs(services, "cm.updates", 3_600)
     await room.post("/newgame")
-    group = updates.group_of_chat(room.location.chat_ref)
+    group = updates.group_of_chat(room.location.tg_chat_id)
     await services.updates.enqueue_many([Submission(group, services.ids.mint(UPDATE), b"")])
     pass_time(11 * 60_000)
     await end_due_rounds(services)
@@ -153,7 +153,7 @@ async def test_guess_counts_when_partition_clock_is_ahead(services: Services, ro
     await age_jobs(services, "cm", 3_600)  # without a sync, as if the clock were another queue's
     await room.post(await room.secret())
     await score_all(services)
-    assert (await room.round()).winner is not None
+    assert (await room.round()).winner_id is not None
 
 
 async def test_lock_of_crashed_poller_expires_promptly(

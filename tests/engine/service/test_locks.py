@@ -47,11 +47,11 @@ async def assert_order(room: Room, work: Work, first: Table, second: Table) -> N
 
 
 async def test_rooms_are_locked_before_their_chat(services: Services, room: Room) -> None:
-    chat_ref = room.location.chat_ref
+    tg_chat_id = room.location.tg_chat_id
     await room.post("/newgame")
-    await close_chat(services, chat_ref)
-    await assert_order(room, lambda _: reopen_chat(services, chat_ref), rooms, chats)
-    await assert_order(room, lambda _: move_chat(services, chat_ref, -100_500), rooms, chats)
+    await close_chat(services, tg_chat_id)
+    await assert_order(room, lambda _: reopen_chat(services, tg_chat_id), rooms, chats)
+    await assert_order(room, lambda _: move_chat(services, tg_chat_id, -100_500), rooms, chats)
 
 
 async def test_chat_is_locked_before_the_player(services: Services, room: Room) -> None:
@@ -71,12 +71,12 @@ async def test_chat_is_locked_before_the_player(services: Services, room: Room) 
 
 async def test_guess_counts_while_daily_puzzle_moves_to_another_topic(services: Services) -> None:
     private = private_chat(services, ANA)
-    topic = await register_room(services, Room(services, 1, thread=7, is_private=True).location)
+    topic = await register_room(services, Room(services, 1, thread_id=7, is_private=True).location)
     await private.post("/today")
     daily = await private.round()
     await private.post(await private.secret())
     async with services.database.transaction() as sql:
-        await rounds.update(sql, daily.id, room=topic.id)  # as /today does there
+        await rounds.update(sql, daily.id, room_id=topic.id)  # as /today does there
         scoring = asyncio.create_task(score_all(services))
         await wait_until_blocked(services)
     await scoring

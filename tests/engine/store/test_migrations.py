@@ -1,4 +1,6 @@
 import asyncio
+import re
+from typing import Final
 
 import pytest
 from alembic.autogenerate import compare_metadata
@@ -11,6 +13,12 @@ from engine.store.urls import parse_database_url
 from migrations.run import _LOCK, check_schema, open_transaction, upgrade
 from migrations.schema import WrongSchemaError
 from testbed.waiting import wait_until
+
+_POSTGRESQL_DEFINITIONS: Final = """
+SELECT indexdef FROM pg_indexes WHERE schemaname = current_schema
+UNION SELECT conname || ' ' || pg_get_constraintdef(oid) FROM pg_constraint
+WHERE connamespace = current_schema::regnamespace AND contype <> 'n'
+"""
 
 
 async def test_migrations_match_the_table_definitions(database_url: str) -> None:
@@ -34,6 +42,25 @@ async def test_migrations_match_the_table_definitions(database_url: str) -> None
         assert await sql.run_sync(differences) == []
     await first.close()
     await second.close()
+
+
+async def test_migrated_indexes_and_constraints_match_a_new_schema(database_url: str) -> None:
+    """Alembic compares neither the names of foreign keys nor the conditions of partial indexes."""
+    database = Database(database_url)
+
+    def describe(connection: Connection) -> set[str]:
+        if database.is_postgresql:
+            return set(connection.scalars(text(_POSTGRESQL_DEFINITIONS)))
+        schema = connection.scalar(text("SELECT group_concat(sql, ';') FROM sqlite_master"))
+        return set(re.findall(r"CONSTRAINT [^)]+|INDEX [^;]+", schema.replace('"', "")))
+
+    await upgrade(database)
+    async with open_transaction(database) as sql:
+        migrated = await sql.run_sync(describe)
+        await sql.run_sync(metadata.drop_all)
+        await sql.run_sync(metadata.create_all)
+        assert migrated == await sql.run_sync(describe)
+    await database.close()
 
 
 async def test_schema_version_mismatch_is_reported_and_changes_nothing(database_url: str) -> None:

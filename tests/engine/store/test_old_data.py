@@ -142,16 +142,18 @@ async def test_migration_preserves_player_visible_data(redis_url: str, database_
         assert await read_chosen_languages(services, [1, 2]) == ["ru", None]
         async with services.database.reading() as sql:
             room = await rooms.get(sql, RoomId("ROM00000000001"))
-            assert await read_wins(sql, room.chat, PlayerId("PLR00000000001")) == 7
-            (leader,) = await list_winners(sql, room.chat, ALL_TIME, asking=None)
+            assert await read_wins(sql, room.chat_id, PlayerId("PLR00000000001")) == 7
+            (leader,) = await list_winners(sql, room.chat_id, ALL_TIME, requester_id=None)
             assert leader.stars == 12
-            assert room.commented_post is None
+            assert room.channel_post_id is None
 
 
 async def test_migration_merges_topic_leaderboards(redis_url: str, database_url: str) -> None:
     upgrade = open_upgraded(redis_url, database_url, _TOPIC_LEADERBOARDS, revision="0012")
     async with upgrade as services, services.database.reading() as sql:
-        rows = await sql.execute(text("SELECT player, chat, week, wins, stars FROM leaderboards"))
+        rows = await sql.execute(
+            text("SELECT player_id, chat_id, week, wins, stars FROM leaderboards")
+        )
         assert set(map(tuple, rows)) == {
             ("ana", "CHT00000000001", -1, 4, 9),
             ("ana", "CHT00000000001", 0, 5, 17),

@@ -49,8 +49,8 @@ async def _read_round(stage: Stage, chat: Chat) -> _Round:
     return _Round(row["id"], emoji_ids, [labels[emoji_id] for emoji_id in emoji_ids])
 
 
-async def _prepare_round(stage: Stage, chat: Chat, topic: int = 0) -> _Round:
-    await stage.prepare(chat.send(chat.owner, "/newgame 120", topic=topic))
+async def _prepare_round(stage: Stage, chat: Chat, topic_id: int = 0) -> _Round:
+    await stage.prepare(chat.send(chat.owner, "/newgame 120", topic_id=topic_id))
     return await _read_round(stage, chat)
 
 
@@ -192,13 +192,13 @@ async def forum_pause(stage: Stage) -> None:
     """An admin pauses and resumes all topics from one without a round."""
     ana = stage.telegram.user("Ana")
     forum = stage.telegram.supergroup("Forum", ana, is_forum=True)
-    topic = await stage.prepare(forum.open_topic(ana, "Games"))
-    round_ = await _prepare_round(stage, forum, topic)
+    topic_id = await stage.prepare(forum.open_topic(ana, "Games"))
+    round_ = await _prepare_round(stage, forum, topic_id)
     await stage.prepare(forum.send(ana, "/settings"))
     await stage.prepare(_press(forum, ana, "Pause all"))
     await stage.step(_press(forum, ana, "Until an admin resumes"))
     await stage.step(forum.send(ana, "/resume"))
-    await stage.step(forum.send(ana, round_.wrong, topic=topic))
+    await stage.step(forum.send(ana, round_.wrong, topic_id=topic_id))
 
 
 async def migration(stage: Stage) -> None:

@@ -73,13 +73,13 @@ def _mask(text: str, names: dict[str, str]) -> str:
 def _describe_row(stage: Stage, row: dict[str, Any]) -> str:
     values = {}
     for column, value in row.items():
-        if column == "paused_ms":  # it is 0 unless time was skipped during a pause
+        if column == "total_paused_ms":  # it is 0 unless time was skipped during a pause
             continue
         if _VARYING_COLUMN.fullmatch(column):
             values[column] = value and "set"
         elif column == "keyboard":  # each player's daily has its own order
             values[column] = sorted(value.split())
-        elif column == "board_message" and value:
+        elif column == "board_message_id" and value:
             chats = stage.telegram.chats.values()
             values[column] = any(
                 value in chat.messages and not chat.messages[value].is_deleted for chat in chats

@@ -43,8 +43,8 @@ from tests.engine.service.deleting import finish_deletions, press_delete
 from tests.support.tasks import running
 from tests.system.upgrade.record import (
     CARD_DAY,
-    HANDOVER_CHAT,
-    PAUSED_CHAT,
+    HANDOVER_TG_CHAT_ID,
+    PAUSED_TG_CHAT_ID,
     SAMPLES,
     SENT_MESSAGE_ID,
     TG_BOT_ID,
@@ -79,13 +79,13 @@ async def upgraded(redis: Any, redis_url: str, database_url: str) -> AsyncIterat
 async def test_unsent_messages_from_previous_release_are_readable(
     upgraded: Services, no_post: str
 ) -> None:
-    body = sa.func.replace(outbox.c.body, '"commented_post":null', f'"commented_post":{no_post}')
+    body = sa.func.replace(outbox.c.body, '"channel_post_id":null', f'"channel_post_id":{no_post}')
     async with upgraded.database.transaction() as sql:
         await sql.execute(sa.update(outbox).values(body=body))
     written = {row["id"]: json.loads(row["body"])["kind"] for row in _SAMPLES["rows"]["outbox"]}
     assert {message.id: message.content.kind for message in await unsent(upgraded)} == written
     assert await upgraded.messages.count_jobs() == len(written)
-    room = Room(upgraded, PAUSED_CHAT)
+    room = Room(upgraded, PAUSED_TG_CHAT_ID)
     (reveal,) = await room.messages(RoundOver)
     (top,) = await room.messages(Leaderboard)
     assert reveal.week_leaders == top.all_time == (Winner(1, "Ana", 3),)
@@ -94,16 +94,16 @@ async def test_unsent_messages_from_previous_release_are_readable(
 async def test_queued_work_drafts_and_pauses_survive_upgrade(
     upgraded: Services, telegram: FakeTelegram
 ) -> None:
-    room = Room(upgraded, _SAMPLES["comments"]["chat_ref"])
+    room = Room(upgraded, _SAMPLES["comments"]["tg_chat_id"])
     async with open_inbox(upgraded, telegram) as inbox:
         await handle_all(upgraded, inbox)
     assert await score_all(upgraded) == 2
     assert (await room.messages(Profile))[-1].name == "Mira"
     reveal = (await room.messages(RoundOver))[-1]
     assert (reveal.winner, reveal.guesses) == ("Mira", 2)
-    assert reveal.commented_post == _SAMPLES["comments"]["post"]
+    assert reveal.channel_post_id == _SAMPLES["comments"]["post_id"]
 
-    paused = Room(upgraded, PAUSED_CHAT)
+    paused = Room(upgraded, PAUSED_TG_CHAT_ID)
     assert (await paused.round()).guess_count == 0
     await paused.post("/resume", message_id=1_000)
     await score_all(upgraded)
@@ -112,17 +112,17 @@ async def test_queued_work_drafts_and_pauses_survive_upgrade(
 
 async def test_optional_message_fields_keep_their_values(upgraded: Services) -> None:
     """A field that is read under the wrong name would silently get its default."""
-    room = Room(upgraded, PAUSED_CHAT)
+    room = Room(upgraded, PAUSED_TG_CHAT_ID)
     (result,) = await room.messages(GuessResult)
     (round_over,) = await room.messages(RoundOver)
     (seal_list,) = await room.messages(SealList)
-    assert result.round == round_over.round
+    assert result.round_id == round_over.round_id
     assert len(seal_list.seals[0].emoji_ids) == 4
-    assert any(update.changes_keys for update in await room.messages(BoardUpdate))
+    assert any(update.updates_keyboard for update in await room.messages(BoardUpdate))
 
 
 async def test_deleteme_removes_the_name_from_old_outbox_rows(upgraded: Services) -> None:
-    room = Room(upgraded, PAUSED_CHAT)
+    room = Room(upgraded, PAUSED_TG_CHAT_ID)
     await press_delete(room, ANA)
     await finish_deletions(upgraded)
     async with upgraded.database.reading() as sql:
@@ -148,7 +148,7 @@ async def test_old_heartbeat_reports_both_latencies(upgraded: Services) -> None:
 
 
 async def test_old_delivery_handover_records_the_board(upgraded: Services) -> None:
-    room = Room(upgraded, HANDOVER_CHAT)
+    room = Room(upgraded, HANDOVER_TG_CHAT_ID)
     board = BoardMessage(SENT_MESSAGE_ID, (await room.round()).id)
 
     async def is_recorded() -> bool:
@@ -159,11 +159,11 @@ async def test_old_delivery_handover_records_the_board(upgraded: Services) -> No
 
 
 async def test_old_results_card_is_still_due_for_an_edit(upgraded: Services) -> None:
-    room = await register_room(upgraded, Room(upgraded, HANDOVER_CHAT).location)
-    card = await cards.find_card(upgraded, room.chat, CARD_DAY)
-    assert card == cards.Card(HANDOVER_CHAT, SENT_MESSAGE_ID, is_digest=True)
+    room = await register_room(upgraded, Room(upgraded, HANDOVER_TG_CHAT_ID).location)
+    card = await cards.find_card(upgraded, room.chat_id, CARD_DAY)
+    assert card == cards.Card(HANDOVER_TG_CHAT_ID, SENT_MESSAGE_ID, is_digest=True)
     stale = [await cards.take_stale(upgraded) for _ in range(2)]
-    assert cards.StaleCard(room.chat, CARD_DAY) in stale
+    assert cards.StaleCard(room.chat_id, CARD_DAY) in stale
 
 
 async def test_upgrade_sample_recorder_covers_every_message_type(services: Services) -> None:

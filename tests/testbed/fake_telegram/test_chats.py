@@ -111,11 +111,11 @@ async def test_reply_in_another_chat_or_topic_fails_the_test(
         telegram.supergroup("Forum", ana, is_forum=True),
         telegram.supergroup("Other", ana),
     )
-    topic = await forum.open_topic(ana, "Fruits")
+    topic_id = await forum.open_topic(ana, "Fruits")
     reply = ReplyParameters(
-        (await forum.send(ana, "?", topic=topic)).id, allow_sending_without_reply=True
+        (await forum.send(ana, "?", topic_id=topic_id)).id, allow_sending_without_reply=True
     )
-    await bot.send_message(forum.id, "right", message_thread_id=topic, reply_parameters=reply)
+    await bot.send_message(forum.id, "right", message_thread_id=topic_id, reply_parameters=reply)
     telegram.assert_clean()
     await bot.send_message(forum.id, "one", reply_parameters=reply)
     await bot.send_message(other.id, "two", reply_parameters=reply)
@@ -123,9 +123,9 @@ async def test_reply_in_another_chat_or_topic_fails_the_test(
         AssertionError, match=r"Forum: a reply in another topic: one\nOther: .*another chat.*: two"
     ):
         telegram.assert_clean()
-    forum.closed_topics.add(topic)
+    forum.closed_topic_ids.add(topic_id)
     with pytest.raises(BadRequest, match="Topic_closed"):
-        await bot.send_message(forum.id, "x", message_thread_id=topic)
+        await bot.send_message(forum.id, "x", message_thread_id=topic_id)
 
 
 async def test_unchanged_edit_and_late_callback_answer_are_rejected(

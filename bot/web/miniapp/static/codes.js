@@ -39,8 +39,8 @@ export function findStandings(rows) {
   const best = new Map();
   for (const row of rows) {
     const standing = { ...row, points: isProbe(row.guess) ? 0 : row.points };
-    const known = best.get(row.player);
-    if (known === undefined || byRank(standing, known) < 0) best.set(row.player, standing);
+    const known = best.get(row.playerId);
+    if (known === undefined || byRank(standing, known) < 0) best.set(row.playerId, standing);
   }
   return [...best.values()].sort(byRank);
 }
@@ -66,9 +66,9 @@ export function listed(rows) {
 }
 
 /** Whether the revealed code and nonce match the commitment published at the round start. */
-export async function isSealRight(emojiIds, nonce, seal) {
+export async function isSealRight(emojiIds, nonce, commitment) {
   const text = new TextEncoder().encode([...emojiIds, nonce].join("\x1e"));
   const hash = new Uint8Array(await crypto.subtle.digest("SHA-256", text));
   const hex = Array.from(hash, byte => byte.toString(16).padStart(2, "0")).join("");
-  return hex === seal;
+  return hex === commitment;
 }

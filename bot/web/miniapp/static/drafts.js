@@ -4,16 +4,16 @@ const ITEM = "codemojex";
 const KEPT_ROUNDS = 8;
 
 /** Whether a draft belongs to this player and round. Drafts from 0.10.0 match any player. */
-const isDraftOf = (saved, player, roundId) =>
-  saved.roundId === roundId && (saved.player ?? player) === player;
+const isDraftOf = (saved, playerId, roundId) =>
+  saved.roundId === roundId && (saved.player ?? playerId) === playerId;
 
 /** Return a player's saved `{draft, place}` of a round, or undefined. */
-export const loadDraft = (player, roundId) =>
-  loadAll().find(saved => isDraftOf(saved, player, roundId));
+export const loadDraft = (playerId, roundId) =>
+  loadAll().find(saved => isDraftOf(saved, playerId, roundId));
 
-export function storeDraft(player, roundId, draft, place) {
-  const others = loadAll().filter(saved => !isDraftOf(saved, player, roundId));
-  const kept = [...others, { player, roundId, draft, place }].slice(-KEPT_ROUNDS);
+export function storeDraft(playerId, roundId, draft, place) {
+  const others = loadAll().filter(saved => !isDraftOf(saved, playerId, roundId));
+  const kept = [...others, { player: playerId, roundId, draft, place }].slice(-KEPT_ROUNDS);
   try {
     localStorage.setItem(ITEM, JSON.stringify(kept));
   } catch {

@@ -40,7 +40,7 @@ export function notify(sentence) {
 
 /** Build the elements that don't change during a round. */
 export function layOut() {
-  const { worth, keyboard, isDaily, seal } = state.round;
+  const { worth, keyboard, isDaily, commitment } = state.round;
   const { style } = document.documentElement;
   style.setProperty("--places", worth.length);
   style.setProperty("--columns", Math.min(8, keyboard.length / 2));
@@ -51,7 +51,7 @@ export function layOut() {
   layOutStage(state.round);
   $("legend").replaceChildren(...legendElements());
   $("rules").replaceChildren(...rulesElements(state.round));
-  $("seal").lastChild.textContent = seal;
+  $("seal").lastChild.textContent = commitment;
   $("slots").replaceChildren(...worth.map(() => create("button", "")), create("output", ""));
   $("keyboard").replaceChildren(...keyboard.map(buttonElement));
 }
@@ -291,7 +291,7 @@ function lockBoard(isOver) {
 function roundRowElement(row) {
   const { worth } = state.round;
   const name = create("bdi", "", nameOf(row));
-  paint(name, row.player);
+  paint(name, row.playerId);
   const score = create("span", "score", name, create("b", "", pointsText(row.points, worth)));
   score.style.setProperty("--share", `${100 * shareOf(row.points, worth)}%`);
   const emoji = row.guess.map(button => create("i", "", emojiOf(button)));

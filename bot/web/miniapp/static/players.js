@@ -12,34 +12,34 @@ export const nameOf = row => (row.isMine ? text("you") : row.name);
 
 /** Derive each player's hue from their ID. On a collision, the later player gets a free hue. */
 export function chooseColours(rows) {
-  const players = new Set(oldestFirst(rows).map(row => row.player));
+  const playerIds = new Set(oldestFirst(rows).map(row => row.playerId));
   const taken = new Set();
-  for (const player of players) {
-    let hue = hashOf(player) % HUES;
+  for (const playerId of playerIds) {
+    let hue = hashOf(playerId) % HUES;
     while (taken.has(hue)) hue = (hue + NEXT_HUE) % HUES;
     taken.add(hue);
     if (taken.size === HUES) taken.clear();
-    setHue(player, 20 + (hue * 360) / HUES);
+    setHue(playerId, 20 + (hue * 360) / HUES);
   }
 }
 
-function hashOf(player) {
+function hashOf(playerId) {
   let hash = 0;
-  for (const letter of player) hash = (hash * 67 + letter.charCodeAt(0)) % 9_973;
+  for (const letter of playerId) hash = (hash * 67 + letter.charCodeAt(0)) % 9_973;
   return hash;
 }
 
-function setHue(player, degrees) {
-  if (hues.get(player) === degrees) return;
-  hues.set(player, degrees);
+function setHue(playerId, degrees) {
+  if (hues.get(playerId) === degrees) return;
+  hues.set(playerId, degrees);
   // A CSS variable on the root would restyle every element.
-  const elements = document.querySelectorAll(`[data-player="${player}"]`);
+  const elements = document.querySelectorAll(`[data-player-id="${playerId}"]`);
   for (const { style } of elements) style.setProperty("--hue", degrees);
 }
 
 /** Show an element in the colour of a player. */
-export function paint(element, player) {
-  element.dataset.player = player;
-  element.style.setProperty("--hue", hues.get(player));
+export function paint(element, playerId) {
+  element.dataset.playerId = playerId;
+  element.style.setProperty("--hue", hues.get(playerId));
   element.classList.add("player");
 }

@@ -20,7 +20,7 @@ export const state = {
 
 /** Switch to a round and restore its saved draft. */
 export function enterRound(round) {
-  const saved = loadDraft(session.player, round?.id);
+  const saved = loadDraft(session.playerId, round?.id);
   state.round = round;
   state.draft = saved?.draft ?? Array(round?.worth.length ?? 0).fill(null);
   state.place = saved ? saved.place : 0;
@@ -32,7 +32,7 @@ export function enterRound(round) {
 
 export function saveDraft() {
   const { round, draft, place } = state;
-  if (round) storeDraft(session.player, round.id, draft, place);
+  if (round) storeDraft(session.playerId, round.id, draft, place);
 }
 
 export const isFull = () => !state.draft.includes(null);

@@ -14,7 +14,7 @@ from testbed.waiting import wait_until
 from tests.bot.telegram.guessing import hold_messages
 from tests.bot.texts.boards import build_empty_board
 
-_ROOM = RoomId("ROM00000000001")
+_ROOM_ID = RoomId("ROM00000000001")
 
 
 @pytest.mark.parametrize(
@@ -23,7 +23,7 @@ _ROOM = RoomId("ROM00000000001")
 )
 def test_buttons_are_spread_evenly_with_at_most_six_per_row(size: str, widths: list[int]) -> None:
     board = build_empty_board(ALL_SIZES[size])
-    keyboard = build_board_keyboard(Renderer(), _ROOM, board, "https://a")
+    keyboard = build_board_keyboard(Renderer(), _ROOM_ID, board, "https://a")
     assert keyboard is not None
     *keys, tools = keyboard.inline_keyboard
     assert [len(row) for row in keys] == widths
@@ -33,7 +33,7 @@ def test_buttons_are_spread_evenly_with_at_most_six_per_row(size: str, widths: l
 
 def test_emoji_buttons_show_whether_emoji_is_ruled_out_or_in_the_code() -> None:
     board = replace(build_empty_board(ALL_SIZES["easy"]), ruled_out=("🍎",), in_code=("🍐",))
-    keyboard = build_board_keyboard(Renderer(), _ROOM, board, None)
+    keyboard = build_board_keyboard(Renderer(), _ROOM_ID, board, None)
     assert keyboard is not None
     keys = keyboard.inline_keyboard[0][:3]
     assert [(key.text, key.style) for key in keys] == [

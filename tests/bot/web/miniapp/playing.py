@@ -73,14 +73,14 @@ async def add_many_guesses(room: Room) -> None:
     """Add 600 guesses by Ben, which is more than the Mini App receives."""
     round_ = await room.round()
     async with room.services.database.transaction() as sql:
-        ben = await players.save(sql, BEN, room.services.ids.mint)
+        ben_id = await players.save(sql, BEN, room.services.ids.mint)
         emoji_ids = round_.secret[::-1]
         points = count_points(round_.secret, emoji_ids)
         records = [
             guesses.GuessRecord(
                 JobId(f"JOB{n:011}"),
                 round_.id,
-                ben,
+                ben_id,
                 emoji_ids,
                 points,
                 n,
@@ -96,10 +96,12 @@ async def add_past_dailies(services: Services, *guess_counts: int) -> None:
     """Record Ana's recent dailies from their guess counts. 0 means not played."""
     today = day_of(services.clock.now_ms())
     async with services.database.transaction() as sql:
-        ana = await players.save(sql, ANA, services.ids.mint)
+        ana_id = await players.save(sql, ANA, services.ids.mint)
         for days_ago, count in enumerate(reversed(guess_counts), start=1):
             theme = THEMES["fruits"]
             day = today - days_ago
             await add_code(sql, day, draw(theme, DAILY, random.Random(day)))
             if count:
-                await add_result(sql, DailyResult(ana, day, is_solved=True, guess_count=count), 0)
+                await add_result(
+                    sql, DailyResult(ana_id, day, is_solved=True, guess_count=count), 0
+                )

@@ -35,8 +35,8 @@ async def test_only_daily_puzzle_launch_waits_for_private_command_slots(
     waiting = services.command_slots._chat_locks
     async with occupy_slots(services, is_private=True):
         launching = asyncio.create_task(launch(http, "today"))
-        await wait_until(lambda: ANA.account_ref in waiting, "it waits")
-        assert await read_player(services, ANA.account_ref) is None
+        await wait_until(lambda: ANA.tg_user_id in waiting, "it waits")
+        assert await read_player(services, ANA.tg_user_id) is None
         assert await launch(http, "group") == 200
     assert await launching == 200
 
@@ -47,9 +47,9 @@ async def test_launch_is_skipped_if_client_has_disconnected(
     waiting = services.command_slots._chat_locks
     async with occupy_slots(services, is_private=True):
         launching = asyncio.create_task(launch(http, "today"))
-        await wait_until(lambda: ANA.account_ref in waiting, "it waits")
+        await wait_until(lambda: ANA.tg_user_id in waiting, "it waits")
         launching.cancel()
         await asyncio.wait([launching])
         await http.get("")  # after this round trip, the server has seen the disconnect
-    async with services.command_slots.acquire(ANA.account_ref):
-        assert await read_player(services, ANA.account_ref) is None
+    async with services.command_slots.acquire(ANA.tg_user_id):
+        assert await read_player(services, ANA.tg_user_id) is None

@@ -45,7 +45,7 @@ async def tap_guess(room: Room, account: Account) -> Outcome | Reason:
 
 
 async def delete_data(room: Room, account: Account) -> None:
-    offer = DeletionOffer(account.account_ref, until_s=2**40)
+    offer = DeletionOffer(account.tg_user_id, until_s=2**40)
     assert await accept_deletion(room.services, room.press(account), offer) is Outcome.DELETED
 
 
@@ -58,7 +58,9 @@ async def test_concurrent_changes_to_different_settings_all_succeed(services: Se
         Setting.STARTERS: ON,
         Setting.PAUSE_ALL: ON,
     }
-    topics = [Room(services, thread=thread, has_topics=True) for thread in range(len(choices))]
+    topics = [
+        Room(services, thread_id=thread_id, has_topics=True) for thread_id in range(len(choices))
+    ]
     await topics[0].post("/rules")
     presses = [topic.choose(*choice) for topic, choice in zip(topics, choices.items(), strict=True)]
     await asyncio.gather(*presses)
@@ -96,16 +98,16 @@ async def test_unrecognized_time_zone_is_rejected(room: Room, words: str) -> Non
 
 async def test_private_settings_menu_uses_player_time_zone(services: Services) -> None:
     await private_chat(services, ANA).choose(Setting.ZONE, "Pacific/Auckland")
-    player = await register_player(services, ANA)
+    player_id = await register_player(services, ANA)
     async with services.database.reading() as sql:
-        assert await read_player_zone(sql, player) == "Pacific/Auckland"
+        assert await read_player_zone(sql, player_id) == "Pacific/Auckland"
 
 
 async def test_commands_from_ignored_player_get_no_reply(room: Room) -> None:
     await room.post("/newgame")
     await room.post("/ignore", replied_to=BEN)
     before = await unsent(room.services)
-    new_topic = Room(room.services, thread=7)
+    new_topic = Room(room.services, thread_id=7)
     for command in COMMANDS:
         for location in (room, new_topic):
             await location.post(f"/{command.name}@codemojex_bot", BEN, is_admin=False)
@@ -123,14 +125,14 @@ async def test_ignored_admin_can_still_change_settings(room: Room) -> None:
     assert await room.messages(SettingsMenu)
 
 
-@pytest.mark.parametrize("thread", [7, 0], ids=["a topic", "General"])
+@pytest.mark.parametrize("thread_id", [7, 0], ids=["a topic", "General"])
 async def test_rejection_points_to_game_topic_until_topics_are_disabled(
-    services: Services, thread: int
+    services: Services, thread_id: int
 ) -> None:
-    await Room(services, thread=thread, has_topics=True).choose(Setting.TOPIC, ON)
-    other = Room(services, thread=8, has_topics=True)
+    await Room(services, thread_id=thread_id, has_topics=True).choose(Setting.TOPIC, ON)
+    other = Room(services, thread_id=8, has_topics=True)
     refusal = await other.run(other.press(BEN), "/newgame")
-    assert refusal == Refusal(Reason.OTHER_TOPIC, thread=thread)
+    assert refusal == Refusal(Reason.OTHER_TOPIC, thread_id=thread_id)
     assert await Room(services).post("/newgame") is Outcome.ACCEPTED
 
 
@@ -140,13 +142,13 @@ async def test_round_starter_is_listed_in_ignore_menu_until_next_round(room: Roo
     await room.post("/endgame")
     (listed,) = (await read_view(room)).players
     assert listed.account == BEN
-    assert await room.choose(Setting.IGNORE, listed.player) is Outcome.ACCEPTED
+    assert await room.choose(Setting.IGNORE, listed.player_id) is Outcome.ACCEPTED
     assert await room.post("/newgame", BEN) is Outcome.IGNORED
     await room.post("/newgame")
     async with room.services.database.reading() as sql:
         forgotten = await rounds.find(sql, previous.id)
     assert forgotten is not None
-    assert forgotten.opened_by is None
+    assert forgotten.opener_tg_user_id is None
 
 
 @on_both
@@ -157,9 +159,9 @@ async def test_account_deletion_removes_name_but_keeps_player_ignored(
     await tap_guess(room, BEN)
     await score_all(room.services)
     (troll,) = (await read_view(room)).players
-    stranger = await register_player(room.services, MIRA)
-    assert await room.choose(Setting.IGNORE, stranger) == Refusal(Reason.STALE_MENU)
-    await room.choose(Setting.IGNORE, troll.player)
+    stranger_id = await register_player(room.services, MIRA)
+    assert await room.choose(Setting.IGNORE, stranger_id) == Refusal(Reason.STALE_MENU)
+    await room.choose(Setting.IGNORE, troll.player_id)
     assert not (await read_view(room)).players
     await delete_data(room, BEN)
     assert await tap_guess(room, BEN) is Reason.IGNORED
@@ -197,7 +199,7 @@ async def test_lists_of_ignored_and_muted_players_are_bounded(
     assert await room.post("/ignore", replied_to=BEN) is Outcome.REFUSED
     for account in (BEN, MIRA):
         pass_time(10)
-        await record_mute(room.services, room.location.chat_ref, account.account_ref, None)
+        await record_mute(room.services, room.location.tg_chat_id, account.tg_user_id, None)
     assert await tap_guess(room, BEN) is Outcome.ACCEPTED
     assert await tap_guess(room, MIRA) is Reason.MUTED
 
@@ -209,7 +211,7 @@ async def test_timed_mute_expires_automatically(
     await room.post("/newgame")
     for duration_ms in (60_000, 1_000):  # a look-up must not shorten a mute
         ends_ms = services.clock.now_ms() + duration_ms
-        await record_mute(services, room.location.chat_ref, BEN.account_ref, ends_ms)
+        await record_mute(services, room.location.tg_chat_id, BEN.tg_user_id, ends_ms)
     for outcome in (Reason.MUTED, Outcome.ACCEPTED):
         pass_time(30_000)
         await forget_ended_bans(services)
@@ -219,7 +221,7 @@ async def test_timed_mute_expires_automatically(
 async def test_message_from_muted_player_clears_the_mute(room: Room) -> None:
     await room.post("/newgame")
     ends_ms = room.services.clock.now_ms() + DAY_MS
-    await record_mute(room.services, room.location.chat_ref, BEN.account_ref, ends_ms)
+    await record_mute(room.services, room.location.tg_chat_id, BEN.tg_user_id, ends_ms)
     await room.post(await room.wrong(), BEN)
     assert await score_all(room.services) == 1
 
@@ -243,13 +245,13 @@ async def test_departure_record_is_removed_after_60_days_or_on_account_deletion(
 ) -> None:
     services = room.services
     await room.post("/newgame")
-    chat = (await register_room(services, room.location)).chat
+    chat_id = (await register_room(services, room.location)).chat_id
     for account in (BEN, MIRA):
         await room.post(await room.wrong(), account)
-        await record_departure(services, room.location.chat_ref, account.account_ref)
+        await record_departure(services, room.location.tg_chat_id, account.tg_user_id)
     await press_delete(room, BEN)
-    assert await read_departure_ms(services, chat, BEN.account_ref) is None
+    assert await read_departure_ms(services, chat_id, BEN.tg_user_id) is None
     for days, is_known in ((59, True), (1, False)):
         pass_time(days * DAY_MS)
         await forget_ended_bans(services)
-        assert (await read_departure_ms(services, chat, MIRA.account_ref) is not None) == is_known
+        assert (await read_departure_ms(services, chat_id, MIRA.tg_user_id) is not None) == is_known

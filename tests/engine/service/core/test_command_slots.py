@@ -11,20 +11,20 @@ from testbed.waiting import wait_until
 
 @asynccontextmanager
 async def run_hanging_commands(
-    slots: CommandSlots, chat_refs: Iterable[int]
+    slots: CommandSlots, tg_chat_ids: Iterable[int]
 ) -> AsyncIterator[list[int]]:
     """Start one command per chat ID. Yield a live list of those that have been given a slot."""
     started: list[int] = []
     finish = asyncio.Event()
 
-    async def hang(chat_ref: int) -> None:
-        async with slots.acquire(chat_ref):
-            started.append(chat_ref)
+    async def hang(tg_chat_id: int) -> None:
+        async with slots.acquire(tg_chat_id):
+            started.append(tg_chat_id)
             await finish.wait()
 
     async with asyncio.TaskGroup() as tasks:
-        for chat_ref in chat_refs:
-            tasks.create_task(hang(chat_ref))
+        for tg_chat_id in tg_chat_ids:
+            tasks.create_task(hang(tg_chat_id))
         await wait_until(lambda: started, "the first command starts")
         yield started
         finish.set()
@@ -37,10 +37,10 @@ async def test_flooding_chat_gets_only_one_slot() -> None:
 
 async def test_hanging_commands_release_their_slots_once(monkeypatch: pytest.MonkeyPatch) -> None:
     slots = CommandSlots()
-    chat_refs = list(range(1, 2 * _SLOT_COUNT + 2))
-    async with run_hanging_commands(slots, chat_refs) as started:
-        await wait_until(lambda: started == chat_refs, "all commands start in order")
+    tg_chat_ids = list(range(1, 2 * _SLOT_COUNT + 2))
+    async with run_hanging_commands(slots, tg_chat_ids) as started:
+        await wait_until(lambda: started == tg_chat_ids, "all commands start in order")
 
     monkeypatch.setattr(command_slots, "_MAX_HOLD_S", 600)
-    async with run_hanging_commands(slots, chat_refs) as started:
+    async with run_hanging_commands(slots, tg_chat_ids) as started:
         assert len(started) == _SLOT_COUNT

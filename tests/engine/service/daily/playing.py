@@ -41,7 +41,7 @@ class Calendar:
 
 
 def private_chat(services: Services, account: Account) -> Room:
-    return Room(services, account.account_ref, is_private=True)
+    return Room(services, account.tg_user_id, is_private=True)
 
 
 async def move_player(services: Services, account: Account, time_zone: str) -> None:
@@ -53,7 +53,7 @@ async def change_digest(group: Room, **changes: str | int | None) -> None:
     services = group.services
     room = await register_room(services, group.location)
     async with services.database.transaction() as sql:
-        await digests.change_time(sql, room.chat, services.clock.now_ms(), **changes)
+        await digests.change_time(sql, room.chat_id, services.clock.now_ms(), **changes)
 
 
 async def play(services: Services, account: Account, wrong_guesses: int = 0) -> None:
@@ -75,6 +75,6 @@ async def play_from(group: Room, account: Account, wrong_guesses: int = 0) -> No
 
 async def write_all_due_digests(services: Services) -> None:
     async with services.database.reading() as sql:
-        due = await digests.find_due_chats(sql, services.clock.calendar_ms(), 100)
-    for chat in due:
-        await write_digest(services, chat)
+        due_ids = await digests.find_due_chats(sql, services.clock.calendar_ms(), 100)
+    for chat_id in due_ids:
+        await write_digest(services, chat_id)

@@ -21,7 +21,7 @@ pytestmark = [on_both, pytest.mark.usefixtures("calendar")]
 
 @pytest.fixture
 def topics(services: Services) -> list[Room]:
-    return [Room(services, thread=thread, has_topics=True) for thread in (2, 3, 4)]
+    return [Room(services, thread_id=thread, has_topics=True) for thread in (2, 3, 4)]
 
 
 async def win_round(room: Room, winner: Account) -> None:
@@ -72,7 +72,7 @@ async def test_upgrade_to_a_supergroup_counts_each_star_once(
     await join_group(services, supergroup.location, ANA)
     await play_from(supergroup, BEN, wrong_guesses=2)
     await play_from(supergroup, MIRA, wrong_guesses=6)
-    await move_chat(services, room.location.chat_ref, supergroup.location.chat_ref)
+    await move_chat(services, room.location.tg_chat_id, supergroup.location.tg_chat_id)
     assert await read_top(supergroup) == (Winner(1, "Ana", 8), Winner(2, "Ben", 4))
 
 
@@ -85,5 +85,5 @@ async def test_account_deletion_anonymizes_group_stars_and_deletes_private_ones(
     await finish_deletions(services)
     assert await read_top(topics[0]) == (Winner(1, "👤", 8),)
     async with services.database.reading() as sql:
-        chats = await sql.execute(sa.select(leaderboards.c.chat).distinct())
+        chats = await sql.execute(sa.select(leaderboards.c.chat_id).distinct())
         assert len(chats.all()) == 1

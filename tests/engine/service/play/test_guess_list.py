@@ -50,7 +50,7 @@ async def test_guess_list_includes_hinted_guesses_outside_the_top_twenty(room: R
 
 async def test_guess_list_breaks_ties_the_same_way_as_the_board(room: Room) -> None:
     await room.post("/newgame")
-    room_id = (await room.round()).room
+    room_id = (await room.round()).room_id
     await room.services.guesses.of(room_id).limit(room_id, ceiling=1)  # forces round-robin order
     await send(room, "aefg abef")
     await send(room, "abeg", BEN)

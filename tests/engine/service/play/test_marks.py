@@ -47,7 +47,7 @@ async def test_misses_count_in_the_order_of_arrival_within_a_batch(room: Room) -
 
 async def test_hinted_guess_is_listed_once_even_if_it_is_the_latest(room: Room) -> None:
     await room.post("/newgame")
-    room_id = (await room.round()).room
+    room_id = (await room.round()).room_id
     await room.services.guesses.of(room_id).limit(room_id, ceiling=1)  # forces round-robin order
     await send(room, "aefg aegh aehg aehf")
     await send(room, "abef", BEN)
@@ -72,7 +72,7 @@ async def test_hinted_guess_stays_visible_after_many_better_guesses(
     monkeypatch.setattr(miniapp_views, "MAX_BEST_GUESSES", 2)
     for limit in (500, 2):
         monkeypatch.setattr(miniapp_views, "MAX_LISTED_GUESSES", limit)
-        view = (await read_room_view(room.services, round_.room)).round
+        view = (await read_room_view(room.services, round_.room_id)).round
         assert view is not None
         (listed,) = view.marked
         assert round_.theme.emoji_of(listed.emoji_ids) == marked

@@ -28,9 +28,9 @@ async def test_each_typed_guess_gets_its_outcome_as_a_reply(room: Room) -> None:
     outcomes = [answer.outcome for answer in await room.messages(GuessResult)]
     assert outcomes == ["scored", "best", "best", "again", "scored", "late"]
     assert (await room.round()).guess_count == 6
-    replies = [each for each in await unsent(room.services) if each.reply_to is not None]
+    replies = [each for each in await unsent(room.services) if each.reply_to_id is not None]
     (reveal,) = [each for each in replies if isinstance(each.content, RoundOver)]
-    assert reveal.reply_to == 7
+    assert reveal.reply_to_id == 7
     assert await room.services.messages.count_jobs() == len(await unsent(room.services))
     read_metric = room.services.metrics.registry.get_sample_value
     assert read_metric("codemojex_guesses_total", {"outcome": "best"}) == 2
@@ -81,8 +81,8 @@ async def test_button_and_mini_app_guesses_edit_board_and_are_posted_only_if_bes
     services = room.services
     await room.post("/newgame")
     edits = len(await room.messages(BoardUpdate))
-    player = await register_player(services, BEN)
-    in_miniapp = Request(room.location, BEN, miniapp_request_id(player, "guess"))
+    player_id = await register_player(services, BEN)
+    in_miniapp = Request(room.location, BEN, miniapp_request_id(player_id, "guess"))
     presses = [room.press(ANA), room.press(ANA)]
     toasts: dict[str, str] = {}
 
