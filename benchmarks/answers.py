@@ -8,14 +8,15 @@ import asyncio
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from statistics import quantiles
 from typing import Final
 
 import uvloop
 
+from benchmarks.crowd import run_in_background
 from benchmarks.figure import Figure, compare_with_baseline
-from benchmarks.processes import list_pythons
-from benchmarks.typing_group import INTERVAL_S, TypingGroup, run_strictly
+from benchmarks.latency import compute_percentile, select_since
+from benchmarks.players import INTERVAL_S, Group, repeat_steadily
+from benchmarks.processes import list_pythons, run_strictly
 from testbed.fake_telegram import FakeTelegram, Fault, GlobalLimit
 
 _SLOW_MODE_S: Final = 10
@@ -83,21 +84,21 @@ def _report_rate(case: str, plan: _Plan) -> Iterator[Figure]:
 
 async def _play(python: str, plan: _Plan) -> _Run:
     async with run_strictly(python) as (telegram, database):
-        groups = [TypingGroup(telegram, database) for _ in range(plan.groups)]
-        slow_groups = [TypingGroup(telegram, database) for _ in range(plan.slow_groups)]
+        groups = [Group(telegram, database) for _ in range(plan.groups)]
+        slow_groups = [Group(telegram, database) for _ in range(plan.slow_groups)]
         await _open_rounds([*groups, *slow_groups])
         telegram.limits.global_limit = plan.limit
         telegram.limits.global_rate = _GLOBAL_RATE
         telegram.limits.holds_slow_mode = plan.holds_slow_mode
         telegram.calls.clear()
         timed_from_s = time.monotonic()
-        playing = [asyncio.create_task(group.type_steadily()) for group in groups]
-        playing += [asyncio.create_task(_type_in_slow_mode(group)) for group in slow_groups]
+        playing = [repeat_steadily(group.type_guess) for group in groups]
+        playing += map(_type_in_slow_mode, slow_groups)
         if plan.hiccup_s:
-            playing.append(asyncio.create_task(_refuse_sends(telegram, plan.hiccup_s)))
+            playing.append(_refuse_sends(telegram, plan.hiccup_s))
             timed_from_s += _HICCUP_AT_S + _RECOVERY_S
-        await asyncio.sleep(plan.duration_s)
-        await _cancel(playing)
+        async with run_in_background(playing):
+            await asyncio.sleep(plan.duration_s)
         return _summarize(telegram, groups, plan.duration_s, timed_from_s)
 
 
@@ -109,38 +110,27 @@ async def _refuse_sends(telegram: FakeTelegram, duration_s: int) -> None:
     telegram.faults.clear()
 
 
-async def _open_rounds(groups: Sequence[TypingGroup]) -> None:
+async def _open_rounds(groups: Sequence[Group]) -> None:
     await asyncio.gather(*(group.open_round() for group in groups))
     await asyncio.sleep(2)  # the first boards no longer count against a global limit
 
 
-async def _cancel(tasks: Sequence[asyncio.Task[None]]) -> None:
-    for task in tasks:
-        task.cancel()
-    await asyncio.wait(tasks)
-
-
-async def _type_in_slow_mode(group: TypingGroup) -> None:
+async def _type_in_slow_mode(group: Group) -> None:
     """All of these groups type at the same moment."""
     group.chat.slow_mode_s = _SLOW_MODE_S
     while True:
-        await group.type_guess(group.chat.owner)
+        await group.type_guess()
         await asyncio.sleep(INTERVAL_S / _SLOW_MODE_GUESSES)
 
 
 def _summarize(
-    telegram: FakeTelegram, groups: Sequence[TypingGroup], duration_s: int, timed_from_s: float
+    telegram: FakeTelegram, groups: Sequence[Group], duration_s: int, timed_from_s: float
 ) -> _Run:
-    waits_ms: list[float] = []
-    for group in groups:
-        waits_ms += [
-            guess.wait_s * 1_000 for guess in group.guesses if guess.typed_s >= timed_from_s
-        ]
-    percentiles = quantiles(waits_ms, n=100)
+    guesses = select_since(timed_from_s, (group.guesses for group in groups))
     sent = _count_calls(telegram, 200)
     refused = _count_calls(telegram, 429)
     return _Run(
-        p95_ms=percentiles[94],
+        p95_ms=1_000 * compute_percentile(guesses, 95).value_s,
         messages_per_s=sent / duration_s,
         refused_percent=100 * refused / (sent + refused),
     )

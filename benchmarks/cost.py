@@ -21,7 +21,7 @@ from sqlalchemy import func, select, text
 
 from benchmarks.crowd import Action, act_in_turn, wait_for_rows
 from benchmarks.figure import Figure, compare
-from benchmarks.processes import find_pids, open_installation, read_cpu_s
+from benchmarks.processes import find_pids, open_installation, pin_to_one_core, read_cpu_s
 from engine.ids import MESSAGE
 from engine.lanes import Lanes
 from engine.store.database import Database
@@ -44,7 +44,7 @@ class _Metric:
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
-    with ExitStack() as stack:
+    with pin_to_one_core(), ExitStack() as stack:
         installations = [stack.enter_context(open_installation(is_durable=False))]
         baseline_python = find_baseline_python()
         if baseline_python is not None:
@@ -72,8 +72,7 @@ async def _play(installations: Sequence[Installation], *, is_quick: bool) -> lis
         ]
         turns = 1 if is_quick else 7
         for step in steps * turns:
-            for version in versions:
-                await step(version)
+            await asyncio.gather(*map(step, versions))
         for version in versions:
             await version.count_calls()
     return versions

@@ -2,7 +2,8 @@
 
 import asyncio
 import time
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
+from contextlib import asynccontextmanager
 from typing import Final
 
 from sqlalchemy import Table, func, select
@@ -12,8 +13,6 @@ from testbed.player import Player
 from testbed.waiting import wait_until
 
 PLAYERS_PER_GROUP: Final = 4
-PRESSES_PER_GUESS: Final = 6
-"""Five emoji and *Guess*, in a ``normal`` round."""
 _CONCURRENCY: Final = 100
 """Maximum number of concurrent webhook requests from Telegram."""
 
@@ -42,7 +41,7 @@ async def wait_for_rows(database: Database, table: Table, count: int) -> None:
 
 
 async def offer(
-    action: Callable[[], Coroutine[None, None, None]], rate: float, duration_s: float
+    action: Callable[[], Coroutine[None, None, object]], rate: float, duration_s: float
 ) -> None:
     """Begin ``rate`` actions a second, however slow they are. Return when all have ended."""
     began_s = time.monotonic()
@@ -52,3 +51,15 @@ async def offer(
             if wait_s > 0:
                 await asyncio.sleep(wait_s)
             tasks.create_task(action())
+
+
+@asynccontextmanager
+async def run_in_background(
+    coroutines: Iterable[Coroutine[None, None, None]],
+) -> AsyncIterator[None]:
+    """Run the coroutines as tasks, and cancel them when the block exits."""
+    async with asyncio.TaskGroup() as group:
+        tasks = [group.create_task(coroutine) for coroutine in coroutines]
+        yield
+        for task in tasks:
+            task.cancel()

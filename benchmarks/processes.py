@@ -1,15 +1,17 @@
 """Sets up a benchmark's processes and reads their resource usage."""
 
 import asyncio
+import os
 import sys
 import tempfile
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
 import psutil
 
+from engine.store.database import Database
 from testbed.fake_telegram import FakeTelegram
 from testbed.installation import Installation, find_baseline_python
 
@@ -45,6 +47,30 @@ async def run_up(python: str, database: str, telegram: FakeTelegram) -> AsyncIte
         await installation.start("up")
         yield installation
         installation.kill("up")  # a shutdown would first send the answers that wait
+
+
+@asynccontextmanager
+async def run_strictly(python: str) -> AsyncIterator[tuple[FakeTelegram, Database]]:
+    """Run ``codemojex up`` on SQLite. Fail if it exceeds a documented rate limit."""
+    async with FakeTelegram() as telegram, run_up(python, "SQLite", telegram) as installation:
+        database = Database(installation.database_url)
+        yield telegram, database
+        await database.close()
+    telegram.assert_clean()
+
+
+@contextmanager
+def pin_to_one_core() -> Iterator[None]:
+    """Pin the processes that are started in this block to the same core.
+
+    This does nothing on macOS, which doesn't support CPU affinity.
+    """
+    with ExitStack() as stack:
+        if sys.platform == "linux":
+            cores = os.sched_getaffinity(0)
+            stack.callback(os.sched_setaffinity, 0, cores)
+            os.sched_setaffinity(0, {min(cores)})
+        yield
 
 
 def find_pids(installation: Installation) -> dict[str, int]:

@@ -14,8 +14,8 @@ from typing import Final
 import uvloop
 
 from benchmarks.figure import Figure, compare_with_baseline
-from benchmarks.processes import list_pythons
-from benchmarks.typing_group import TypingGroup, run_strictly
+from benchmarks.players import Group
+from benchmarks.processes import list_pythons, run_strictly
 from testbed.fake_telegram import User
 
 _THINKING_S: Final = (5, 19)
@@ -56,18 +56,18 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
 async def _play(python: str, duration_s: int) -> dict[_Kind, list[float]]:
     """Return the waits in seconds."""
     async with run_strictly(python) as (telegram, database), asyncio.TaskGroup() as tasks:
-        groups = {TypingGroup(telegram, database): kind for kind in _KINDS * _GROUPS_PER_KIND}
+        groups = {Group(telegram, database): kind for kind in _KINDS * _GROUPS_PER_KIND}
         playing = [tasks.create_task(_play_rounds(*pair)) for pair in groups.items()]
         await asyncio.sleep(duration_s)
         for task in playing:
             task.cancel()
         waits_s: dict[_Kind, list[float]] = {kind: [] for kind in _KINDS}
         for group, kind in groups.items():
-            waits_s[kind] += [guess.wait_s for guess in group.guesses]
+            waits_s[kind] += [guess.latency_s for guess in group.guesses]
     return waits_s
 
 
-async def _play_rounds(group: TypingGroup, kind: _Kind) -> None:
+async def _play_rounds(group: Group, kind: _Kind) -> None:
     """Start the next round as soon as the last one is revealed."""
     players = [group.chat.telegram.user(f"Player {number}") for number in range(kind.typists)]
     while True:
@@ -81,7 +81,7 @@ async def _play_rounds(group: TypingGroup, kind: _Kind) -> None:
 
 
 class _Round:
-    def __init__(self, group: TypingGroup, kind: _Kind) -> None:
+    def __init__(self, group: Group, kind: _Kind) -> None:
         self._group = group
         self._kind = kind
         self._guess_count = 0
@@ -94,8 +94,9 @@ class _Round:
             if self._is_won:
                 continue
             self._guess_count += 1
-            self._is_won = self._kind.has_many_rounds and self._guess_count == _GUESSES_PER_ROUND
-            guess = await self._group.type_guess(player, is_right=self._is_won)
-            await guess.answered.wait()
-            if guess.is_right:
+            is_right = self._kind.has_many_rounds and self._guess_count == _GUESSES_PER_ROUND
+            self._is_won = is_right
+            guess = await self._group.type_guess(player, is_right=is_right)
+            await guess.replied.wait()
+            if is_right:
                 return

@@ -11,9 +11,9 @@ from sqlalchemy import select
 from engine.game.themes import THEMES, Theme
 from engine.ids import ROUND, RoundId
 from engine.store.database import Database
-from engine.store.tables import chats, rooms, rounds
+from engine.store.tables import rounds
 from testbed.fake_telegram import Chat, FakeTelegram, User
-from testbed.rounds import live_boards
+from testbed.rounds import find_round_id, live_boards
 from testbed.waiting import wait_until
 
 NEW_GAME: Final = "/newgame normal 60"
@@ -35,12 +35,13 @@ class KnownRound:
 
 
 async def read_known_round(database: Database, chat: Chat) -> KnownRound:
-    """Read the open round, selecting explicit columns because a baseline has an older schema."""
-    query = (
-        select(rounds.c.id, rounds.c.theme, rounds.c.keyboard, rounds.c.secret)
-        .select_from(rounds.join(rooms).join(chats))
-        .where(chats.c.tg_chat_id == chat.id, rounds.c.ended_ms.is_(None))
-    )
+    """Read the round that the latest board in ``chat`` belongs to.
+
+    The query uses few columns, because ``CODEMOJEX_BASELINE`` may have an older schema.
+    """
+    round_id = find_round_id(live_boards(chat)[-1])
+    columns = (rounds.c.id, rounds.c.theme, rounds.c.keyboard, rounds.c.secret)
+    query = select(*columns).where(rounds.c.id == round_id)
     async with database.reading() as sql:
         row = (await sql.execute(query)).one()
     keyboard = tuple(row.keyboard.split())

@@ -8,7 +8,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import AsyncIterator, Coroutine, Sequence
+from collections.abc import AsyncIterator, Coroutine
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,6 +17,8 @@ from typing import Final, TypeVar
 from pydantic_core import to_json
 
 from benchmarks.plain import game
+from benchmarks.players import Group
+from benchmarks.processes import read_cpu_s
 from bot.errors import ProgramError
 from bot.runtime.valkey import EmbeddedValkey, end_with_this_process
 from bot.web.server import raise_file_limit
@@ -28,7 +30,7 @@ from testbed.servers.postgres import read_last_line
 ROUND_TRIP_MS: Final = 100
 _MAX_SILENCE_S: Final = 60
 """After a kill, Codemojex waits 12 s for its polling lock. Slow cores add the time to start."""
-_ANSWERS: Final = ("sendMessage", "editMessageText", "answerCallbackQuery")
+_REPLY_METHODS: Final = ("sendMessage", "editMessageText", "answerCallbackQuery")
 
 _T = TypeVar("_T")
 
@@ -38,7 +40,7 @@ class Bot:
     """A column of the table. ``library`` is what a plain bot imports, and None for Codemojex."""
 
     name: str
-    command: Sequence[str]
+    command: tuple[str, ...]
     library: str | None = None
 
     def find_import_error(self) -> str | None:
@@ -50,44 +52,57 @@ class Bot:
         return read_last_line(done.stderr) if done.returncode else None
 
 
-CODEMOJEX: Final = Bot("Codemojex", [sys.executable, "-m", "bot.cli", "up"])
-PLAIN_BOTS: Final = (
-    Bot("python-telegram-bot", [sys.executable, "-m", "benchmarks.plain.ptb_bot"], "telegram.ext"),
-    Bot("aiogram", [sys.executable, "-m", "benchmarks.plain.aiogram_bot"], "aiogram"),
+CODEMOJEX: Final = Bot("Codemojex", (sys.executable, "-m", "bot.cli", "up"))
+SIMPLE_BOT: Final = Bot(
+    "Simple bot", (sys.executable, "-m", "benchmarks.plain.simple_bot"), "telegram.ext"
+)
+OPTIMIZED_BOT: Final = Bot(
+    "Optimized bot", (sys.executable, "-m", "benchmarks.plain.optimized_bot"), "aiogram"
 )
 
 
 def list_versions() -> list[Bot]:
-    """Return this checkout's Codemojex, and that of ``CODEMOJEX_BASELINE`` if it is set."""
+    """Return Codemojex from this checkout, and from ``CODEMOJEX_BASELINE`` if that is set."""
     python = find_baseline_python()
     if python is None:
         return [CODEMOJEX]
-    return [CODEMOJEX, Bot("the baseline", [python, "-m", "bot.cli", "up"])]
+    return [CODEMOJEX, Bot("Baseline", (python, "-m", "bot.cli", "up"))]
 
 
 class BotFailedError(ProgramError):
-    """A bot has crashed or doesn't answer. ``symptom`` is short enough for a cell of the table."""
+    """A bot has crashed or stopped replying."""
 
     def __init__(self, bot: Bot, symptom: str, log: Path) -> None:
         last_line = read_last_line(log.read_text())
-        super().__init__(f"{bot.name}: {symptom}. Its log ends with: {last_line}")
-        self.symptom = symptom
+        super().__init__(f"{bot.name} {symptom}. Its log ends with: {last_line}")
+
+
+@dataclass(frozen=True, slots=True)
+class CpuTimes:
+    """Cumulative user and system CPU time. ``valkey_s`` is 0 for a plain bot."""
+
+    bot_s: float
+    valkey_s: float
 
 
 class RunningBot:
-    """A bot's process, with a simulated Telegram and an SQLite file of its own.
+    """A bot process with its own simulated Telegram and database."""
 
-    ``database`` tells the players Codemojex's secrets, so that they don't win by chance. It is None
-    for a plain bot, whose rounds never end.
-    """
-
-    def __init__(self, bot: Bot, telegram: FakeTelegram, home: Path, redis_url: str) -> None:
+    def __init__(
+        self,
+        bot: Bot,
+        telegram: FakeTelegram,
+        home: Path,
+        valkey: EmbeddedValkey,
+        database_url: str,
+    ) -> None:
         self.telegram = telegram
+        self.is_plain = bot.library is not None
         self._bot = bot
         self._home = home
         self._log = home / "bot.log"
-        database_url = f"sqlite:///{home / game.DATABASE}"
-        self.database = Database(database_url) if bot.library is None else None
+        self._valkey = valkey
+        self._database = None if self.is_plain else Database(database_url)
         inherited = {
             name: value for name, value in os.environ.items() if not name.startswith("CODEMOJEX_")
         }
@@ -95,7 +110,7 @@ class RunningBot:
             "TELEGRAM_TOKEN": telegram.token,
             "CODEMOJEX_TELEGRAM_API": telegram.url,
             "DATABASE_URL": database_url,
-            "REDIS_URL": redis_url,
+            "REDIS_URL": valkey.url,
         }
         self._process = self._start()
 
@@ -106,17 +121,17 @@ class RunningBot:
             BotFailedError: the process has ended, or has answered nobody for a minute.
         """
         task = asyncio.create_task(measuring)
-        answers = self._count_answers()
-        answered_s = time.monotonic()
+        replies = self._count_replies()
+        replied_s = time.monotonic()
         try:
             while not task.done():
                 await asyncio.wait([task], timeout=0.5)
                 self._check_alive()
-                if self._count_answers() > answers:
-                    answers = self._count_answers()
-                    answered_s = time.monotonic()
-                if time.monotonic() - answered_s > _MAX_SILENCE_S:
-                    raise BotFailedError(self._bot, "no answer", self._log)
+                if self._count_replies() > replies:
+                    replies = self._count_replies()
+                    replied_s = time.monotonic()
+                if time.monotonic() - replied_s > _MAX_SILENCE_S:
+                    raise BotFailedError(self._bot, "stopped replying", self._log)
             return task.result()
         finally:
             task.cancel()
@@ -127,17 +142,28 @@ class RunningBot:
         self._kill()
         self._process = self._start()
 
+    async def open_groups(self, count: int) -> list[Group]:
+        """Start a round in ``count`` new groups, and wait for their boards."""
+        groups = [Group(self.telegram, self._database) for _ in range(count)]
+        await asyncio.gather(*(group.open_round() for group in groups))
+        return groups
+
+    def read_cpu_times(self) -> CpuTimes:
+        assert self._valkey.pid is not None
+        valkey_s = 0 if self.is_plain else read_cpu_s(self._valkey.pid)
+        return CpuTimes(read_cpu_s(self._process.pid), valkey_s)
+
     def count_stored_guesses(self) -> int:
-        """Count the different guesses, so that one that is stored twice can't hide a loss."""
-        query = "SELECT count(*) FROM (SELECT DISTINCT round, codes FROM guesses)"
+        """Count the guesses in the default SQLite file. The query must work with every schema."""
+        query = "SELECT count(*) FROM guesses"
         with closing(sqlite3.connect(self._home / game.DATABASE)) as database:
             (count,) = database.execute(query).fetchone()
         return int(count)
 
     async def close(self) -> None:
-        self._kill()  # a shutdown would first send the answers that wait
-        if self.database is not None:
-            await self.database.close()
+        self._kill()  # a shutdown would first send the replies that wait
+        if self._database is not None:
+            await self._database.close()
 
     def _start(self) -> subprocess.Popen[bytes]:
         with self._log.open("ab") as log:
@@ -159,12 +185,12 @@ class RunningBot:
         self._process.kill()
         self._process.communicate()
 
-    def _count_answers(self) -> int:
-        return sum(self.telegram.calls[method, 200] for method in _ANSWERS)
+    def _count_replies(self) -> int:
+        return sum(self.telegram.calls[method, 200] for method in _REPLY_METHODS)
 
 
 @asynccontextmanager
-async def run_bot(bot: Bot) -> AsyncIterator[RunningBot]:
+async def run_bot(bot: Bot, database_url: str = "") -> AsyncIterator[RunningBot]:
     """Start a bot on fresh data. Telegram has no rate limits, because the plain bots obey none."""
     raise_file_limit()  # macOS allows 256 files, which is fewer than a bot's connections
     async with AsyncExitStack() as stack:
@@ -175,6 +201,7 @@ async def run_bot(bot: Bot) -> AsyncIterator[RunningBot]:
         telegram = await stack.enter_async_context(FakeTelegram(is_unlimited=True))
         telegram.round_trip_ms = ROUND_TRIP_MS
         telegram.encode_response = to_json  # the default would add 8 ms to a poll of presses
-        running = RunningBot(bot, telegram, home, valkey.url)
+        database_url = database_url or f"sqlite:///{home / game.DATABASE}"
+        running = RunningBot(bot, telegram, home, valkey, database_url)
         stack.push_async_callback(running.close)
         yield running

@@ -1,9 +1,6 @@
-"""Measures each row for each bot, and prints the table of docs/scaling.md."""
+"""Runs the comparison, and prints the table for docs/scaling.md."""
 
-import time
-from collections.abc import Callable, Coroutine, Sequence
-from dataclasses import dataclass, replace
-from functools import partial
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import uvloop
@@ -11,158 +8,106 @@ from rich import box
 from rich.console import Console
 from rich.table import Column, Table
 
-from benchmarks.comparison import rows
+from benchmarks.comparison import scenarios
 from benchmarks.comparison.bots import (
     CODEMOJEX,
-    PLAIN_BOTS,
+    OPTIMIZED_BOT,
     ROUND_TRIP_MS,
+    SIMPLE_BOT,
     Bot,
-    BotFailedError,
-    RunningBot,
     list_versions,
     run_bot,
 )
-from benchmarks.comparison.rows import GENERATOR_LIMIT, SMALLEST_PLAN, Cell, Plan
-from benchmarks.typing_group import INTERVAL_S
+from benchmarks.comparison.cpu import Cost, measure_costs
+from benchmarks.comparison.plan import QUICK_PLAN, Plan
+from benchmarks.latency import OVERLOADED
+from benchmarks.players import INTERVAL_S
 from bot.errors import ProgramError
 
-
-@dataclass(frozen=True, slots=True)
-class Row:
-    """A row of the table. ``measure`` returns its cell for one bot."""
-
-    title: str
-    measure: Callable[[RunningBot, Plan], Coroutine[None, None, Cell]]
-
-
-TYPING: Final = Row("Typed guesses answered a second", rows.measure_typing)
-PRESSES: Final = Row("Presses answered a second", rows.measure_presses)
-ALONE: Final = Row("A quiet group's wait, alone", rows.measure_wait)
-_FLOOD: Final = Row(
-    "Its wait beside 300 guesses a second", partial(rows.measure_wait, flood_rate=300)
-)
-_BIG_FLOOD: Final = Row(
-    "Its wait beside 600 guesses a second", partial(rows.measure_wait, flood_rate=600)
-)
-_KILLS: Final = Row("Guesses lost to kills", rows.count_lost_guesses)
-_ROWS: Final = (TYPING, PRESSES, ALONE, _FLOOD, _BIG_FLOOD, _KILLS)
-_RUNS: Final = ((PRESSES, TYPING), (ALONE, _FLOOD), (_KILLS, _BIG_FLOOD))
-"""The rows that share a process. The row that may leave a backlog comes last."""
 _NOTES: Final = """\
-Each bot is one process that polls, on SQLite. Each call to Telegram takes {round_trip_ms} ms.
-Codemojex also has a Valkey server, which the kills leave running.
-Rates: {plan.in_flight} players act at once. Polling delivers at most 1,000 updates a second.
-Waits: the p95 of {plan.quiet_groups} groups that each guess every {interval_s} s.
-Floods: from one room, for {flood_s:g} s. Codemojex merges its answers, and may shed its excess.
-Kills: {plan.kills} in all, at {plan.kill_rate:.0f} guesses a second. Lost means never stored.
-The plain bots store each guess, and show the board. They leave out Telegram's rate limits,
-turns among chats, marks, deadlines, pauses, bans and translations. Their drafts are in memory.
-Each has the fastest settings that we found for its library: see benchmarks/plain.
-Each figure is one run, so small differences are noise."""
-_MINUTES_PER_BOT: Final = 3.3
-_ASSUMED_CAPACITY: Final = 40
-"""Guesses a second of a bot whose rate is unknown. The slowest bot answers about 100."""
+The simple bot (python-telegram-bot) commits and replies to every guess separately.
+The optimized bot (aiogram) serializes and merges the replies in each chat, and batches its writes.
+Both implement only part of the game. The table compares designs, not libraries.
+Setup: one process per bot, long polling, SQLite, and a Bot API round trip of {round_trip_ms} ms.
+CPU time: updates arrive {plan.wave_size} at a time (heavy load) or one at a time (light load).
+Latency: measured in {plan.quiet_groups} groups that each type a guess every {interval_s} s.
+Flood: one room for {flood_s:g} s. Stored guesses are counted {plan.grace_s:g} s after it ends.
+Crash: SIGKILL at the worst moment, just after the bot acknowledges {plan.quiet_groups} guesses.
+The bot is restarted immediately, and Valkey keeps running.
+See docs/scaling.md for the method and its limitations."""
+_MINUTES_PER_BOT: Final = 3
+
+_Cells = dict[str, str]
+"""The results of one bot, by row title."""
 
 
 def print_comparison(*, is_quick: bool) -> None:
-    """Print the expected time, each result as it comes, and then the table.
+    """Run all scenarios, and print the progress and the final table.
 
     Raises:
-        ProgramError: a bot has failed, or Codemojex has lost a guess. The table is printed first.
+        ProgramError: If a bot fails, or if Codemojex loses a guess or a reply in the crash test.
     """
-    bots = [*list_versions(), *PLAIN_BOTS]
-    print("Why not just write a plain bot? This compares Codemojex with two of them.")
+    plan = QUICK_PLAN if is_quick else Plan()
+    print("Comparing Codemojex with two bots that have no job queue.")
+    bots = select_runnable([*list_versions(), SIMPLE_BOT, OPTIMIZED_BOT])
     if is_quick:
-        print("The quick run takes a minute or two. It is too short for meaningful figures.")
+        print("The quick run takes a minute or two, and is too short for meaningful results.")
     else:
-        minutes = round(_MINUTES_PER_BOT * len(bots))
-        print(
-            f"It takes about {minutes} minutes on two cores, or up to {minutes + 5} on slow ones."
-        )
-    print(flush=True)
-    comparison = Comparison(bots, SMALLEST_PLAN if is_quick else Plan())
-    comparison.measure()
-    comparison.print_table()
-    if comparison.failures:
-        raise ProgramError("\n".join(comparison.failures))
+        print(f"This takes about {_MINUTES_PER_BOT * len(bots)} minutes. Keep the machine idle.")
+    print("\nMeasuring the CPU time of all bots concurrently ...", flush=True)
+    columns: dict[Bot, _Cells] = {bot: {} for bot in bots}
+    for title, costs in uvloop.run(measure_costs(bots, plan)).items():
+        for bot, cost in zip(bots, costs, strict=True):
+            columns[bot][title] = _format_cost(cost)
+            print(f"  {title}, {bot.name}: {columns[bot][title]}")
+    for bot in bots:
+        print(f"Measuring latency and crash recovery: {bot.name} ...", flush=True)
+        columns[bot] |= uvloop.run(_run_scenarios(bot, plan))
+    _print_table(columns, plan)
+    for title in (scenarios.NEVER_STORED, scenarios.NEVER_REPLIED):
+        if int(columns[CODEMOJEX][title]):
+            raise ProgramError(f'"{title}" must be 0 for Codemojex; please report this as a bug')
 
 
-class Comparison:
-    """Measures the cells of the table, and prints them.
-
-    The bots take turns, because the speed of a shared machine drifts within minutes.
-    """
-
-    def __init__(self, bots: Sequence[Bot], plan: Plan) -> None:
-        self.failures: list[str] = []
-        self._bots = bots
-        self._plan = plan
-        self._columns: dict[str, dict[Row, Cell]] = {bot.name: {} for bot in bots}
-        self._began_s = time.monotonic()
-
-    def measure(self) -> None:
-        """Fill every cell with a figure, or with the reason why it has none."""
-        for bot in self._bots:
-            if error := bot.find_import_error():
-                print(f"{bot.name} can't start on this Python: {error}")
-                self._give_up(bot, "can't start")
-        for run in _RUNS:
-            for bot in self._bots:
-                if len(self._columns[bot.name]) < len(_ROWS):
-                    uvloop.run(self._measure_run(bot, run))
-
-    def print_table(self) -> None:
-        headers = [Column(bot.name, justify="right") for bot in self._bots]
-        table = Table("", *headers, box=box.MARKDOWN)
-        for row in _ROWS:
-            table.add_row(row.title, *(column[row].text for column in self._columns.values()))
-        Console(width=200).print(table)  # a narrow terminal must not cut a figure
-        plan = self._plan
-        flood_s = plan.warm_up_s + plan.measure_s
-        print(
-            _NOTES.format(
-                plan=plan, round_trip_ms=ROUND_TRIP_MS, interval_s=INTERVAL_S, flood_s=flood_s
-            )
-        )
-        if any(GENERATOR_LIMIT in column.values() for column in self._columns.values()):
-            print(f"{GENERATOR_LIMIT.text}: the load generator fell behind. Try an idle machine.")
-
-    async def _measure_run(self, bot: Bot, run: Sequence[Row]) -> None:
-        try:
-            async with run_bot(bot) as running:
-                for row in run:
-                    cell = await running.watch(row.measure(running, self._plan))
-                    self._record(bot, row, cell)
-        except BotFailedError as error:
-            print(error, flush=True)
-            self.failures.append(str(error))
-            self._give_up(bot, error.symptom)
-
-    def _record(self, bot: Bot, row: Row, cell: Cell) -> None:
-        self._columns[bot.name][row] = cell
-        if row is TYPING:  # the kills must stay below every bot's capacity
-            capacity = cell.value or _ASSUMED_CAPACITY
-            self._plan = replace(self._plan, kill_rate=min(self._plan.kill_rate, capacity / 2))
-        if row is _KILLS and bot is CODEMOJEX and cell.value:
-            self.failures.append(f"Codemojex lost {cell.text} guesses. That is a bug.")
-        done = sum(map(len, self._columns.values()))
-        minutes, seconds = divmod(round(time.monotonic() - self._began_s), 60)
-        progress = f"{minutes:2}:{seconds:02} [{done:2}/{len(_ROWS) * len(self._bots)}]"
-        print(f"{progress} {row.title}, {bot.name}: {cell.text}", flush=True)
-
-    def _give_up(self, bot: Bot, symptom: str) -> None:
-        for row in _ROWS:
-            self._columns[bot.name].setdefault(row, Cell(symptom))
+def select_runnable(bots: Sequence[Bot]) -> list[Bot]:
+    """Return the bots whose library can be imported, and print why the others are skipped."""
+    runnable = []
+    for bot in bots:
+        if error := bot.find_import_error():
+            print(f"{bot.name} is skipped, because {bot.library} can't be imported: {error}")
+        else:
+            runnable.append(bot)
+    return runnable
 
 
-async def measure_alone(bot: Bot, row: Row, plan: Plan) -> float:
-    """Return the value of one cell, from a process of its own.
-
-    Raises:
-        ProgramError: the bot has failed, or the load generator was the limit.
-    """
+async def _run_scenarios(bot: Bot, plan: Plan) -> _Cells:
     async with run_bot(bot) as running:
-        cell = await running.watch(row.measure(running, plan))
-    if cell.value is None:
-        raise ProgramError("the load generator fell behind; try again on an idle machine")
-    return cell.value
+        crash = await running.watch(scenarios.measure_crash(running, plan))
+        quiet = await running.watch(scenarios.measure_quiet(running, plan))
+        # The flood runs last, because it may leave a backlog.
+        flood = await running.watch(scenarios.measure_flood(running, plan))
+    cells = quiet | flood | crash
+    for title, text in cells.items():
+        print(f"  {title}: {text}")
+    return cells
+
+
+def _format_cost(cost: Cost) -> str:
+    if cost.valkey_ms:
+        return f"{cost.total_ms:.2f} ms (incl. {cost.valkey_ms:.2f} in Valkey)"
+    return f"{cost.total_ms:.2f} ms"
+
+
+def _print_table(columns: Mapping[Bot, _Cells], plan: Plan) -> None:
+    table = Table("", *(Column(bot.name, justify="right") for bot in columns), box=box.MARKDOWN)
+    for title in columns[CODEMOJEX]:
+        table.add_row(title, *(cells[title] for cells in columns.values()))
+    Console(width=200).print(table)  # don't truncate results in a narrow terminal
+    flood_s = plan.latency_warm_up_s + plan.latency_measure_s
+    print(
+        _NOTES.format(
+            plan=plan, round_trip_ms=ROUND_TRIP_MS, interval_s=INTERVAL_S, flood_s=flood_s
+        )
+    )
+    if any(scenarios.INVALID in cells.values() for cells in columns.values()):
+        print(f"Some results are {scenarios.INVALID}: {OVERLOADED}.")

@@ -1,1 +1,1 @@
-"""The bots that we compare Codemojex with: one game without a queue, on two libraries."""
+"""The two bots that Codemojex is compared with. Neither uses a job queue."""

@@ -1,55 +1,93 @@
-"""The comparison says why a cell has no figure. ``make smoke`` runs it with the real bots."""
+"""Tests for the benchmark harness and the plain bots. ``make smoke`` runs the full comparison."""
 
+import asyncio
 import sys
 import time
 
 import pytest
-import uvloop
 
-from benchmarks.comparison.bots import PLAIN_BOTS, Bot
-from benchmarks.comparison.rows import SMALLEST_PLAN, summarize_waits
-from benchmarks.comparison.table import PRESSES, Comparison, measure_alone
-from benchmarks.typing_group import Guess
-from bot.errors import ProgramError
+from benchmarks.comparison import scenarios
+from benchmarks.comparison.bots import OPTIMIZED_BOT, SIMPLE_BOT, Bot, BotFailedError, run_bot
+from benchmarks.comparison.cpu import measure_costs
+from benchmarks.comparison.plan import QUICK_PLAN
+from benchmarks.comparison.table import select_runnable
+from benchmarks.latency import Request, compute_percentile
+from testbed.rounds import live_boards
+from testbed.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
-
-@pytest.mark.parametrize(
-    ("library", "program", "symptom"),
-    [
-        ("no_such_library", "", "can't start"),
-        ("json", "1 / 0", "crashed"),
-        ("json", "import signal; signal.pause()", "no answer"),
-    ],
-)
-def test_bot_that_fails_gets_its_symptom_in_every_row(
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-    library: str,
-    program: str,
-    symptom: str,
-) -> None:
-    if symptom == "no answer":
-        monkeypatch.setattr("benchmarks.comparison.bots._MAX_SILENCE_S", 1)
-    bot = Bot("broken", [sys.executable, "-c", program], library)
-    comparison = Comparison([bot], SMALLEST_PLAN)
-    comparison.measure()
-    comparison.print_table()
-    assert capsys.readouterr().out.count(f"{symptom} |") == 6
-    assert bool(comparison.failures) is (symptom != "can't start")
+_GUESSES = 50
 
 
-def test_overloaded_generator_gives_no_figure(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("benchmarks.comparison.rows._MAX_CPU_SHARE", 0)
-    with pytest.raises(ProgramError, match="load generator"):
-        uvloop.run(measure_alone(PLAIN_BOTS[0], PRESSES, SMALLEST_PLAN))
+async def test_simple_bot_leaves_one_board_after_concurrent_guesses() -> None:
+    async with run_bot(SIMPLE_BOT) as bot:
+        (group,) = await bot.watch(bot.open_groups(1))
+        await asyncio.gather(*(group.type_guess() for _ in range(_GUESSES)))
+        await group.chat.wait_for("%", times=_GUESSES)
+        await wait_until(lambda: len(live_boards(group.chat)) == 1, "only one board is left")
+        assert live_boards(group.chat)[0].id == max(group.chat.messages)
 
 
-@pytest.mark.parametrize(("unanswered", "text"), [(5, "0.25 s"), (6, "over ")])
-def test_unanswered_guesses_make_the_p95_a_lower_bound(unanswered: int, text: str) -> None:
-    typed_s = time.monotonic() - 10
-    guesses = [Guess("", is_right=False, typed_s=typed_s) for _ in range(100)]
-    for guess in guesses[unanswered:]:
-        guess.answered_s = typed_s + 0.25
-    assert summarize_waits(guesses).text.startswith(text)
+async def test_optimized_bot_stores_concurrent_guesses_and_merges_the_replies() -> None:
+    async with run_bot(OPTIMIZED_BOT) as bot:
+        (group,) = await bot.watch(bot.open_groups(1))
+        guesses = await asyncio.gather(*(group.type_guess() for _ in range(_GUESSES)))
+        await group.chat.wait_for(guesses[-1].expected)
+        assert bot.count_stored_guesses() == _GUESSES
+        await wait_until(lambda: len(live_boards(group.chat)) == 1, "only one board is left")
+        assert len(group.chat.sent) < 5
+
+
+async def test_crash_scenario_counts_guesses_that_were_acknowledged_but_not_stored() -> None:
+    program = """
+from benchmarks.plain import game, simple_bot
+
+handle_text = game.SimpleGame.handle_text
+
+async def ignore_all_but_the_first_chat(self, tg_chat_id, *rest):
+    if tg_chat_id == max(self._rounds):
+        await handle_text(self, tg_chat_id, *rest)
+
+game.SimpleGame.handle_text = ignore_all_but_the_first_chat
+simple_bot._main()
+"""
+    async with run_bot(Bot("Lossy bot", (sys.executable, "-c", program), "telegram")) as bot:
+        cells = await bot.watch(scenarios.measure_crash(bot, QUICK_PLAN))
+    assert int(cells[scenarios.NEVER_STORED]) == QUICK_PLAN.quiet_groups
+    assert int(cells[scenarios.NEVER_REPLIED]) == QUICK_PLAN.quiet_groups
+
+
+def test_bot_is_skipped_if_its_library_is_missing(capsys: pytest.CaptureFixture[str]) -> None:
+    working = Bot("Working bot", (), "json")
+    assert select_runnable([Bot("Broken bot", (), "no_such_library"), working]) == [working]
+    assert "Broken bot is skipped" in capsys.readouterr().out
+
+
+async def test_crashed_bot_is_reported_with_its_last_log_line() -> None:
+    bot = Bot("Broken bot", (sys.executable, "-c", "1 / 0"), "json")
+    with pytest.raises(BotFailedError, match=r"Broken bot crashed.*ZeroDivisionError"):
+        await measure_costs([bot], QUICK_PLAN)
+
+
+async def test_unresponsive_bot_ends_the_benchmark(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("benchmarks.comparison.bots._MAX_SILENCE_S", 1)
+    bot = Bot("Broken bot", (sys.executable, "-c", "import signal; signal.pause()"), "json")
+    with pytest.raises(BotFailedError, match="Broken bot stopped replying"):
+        await measure_costs([bot], QUICK_PLAN)
+
+
+async def test_overloaded_generator_invalidates_results(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("benchmarks.latency._MAX_CPU_SHARE", 0)
+    async with run_bot(SIMPLE_BOT) as bot:
+        cells = await bot.watch(scenarios.measure_flood(bot, QUICK_PLAN))
+    assert set(cells.values()) == {scenarios.INVALID}
+
+
+@pytest.mark.parametrize(("missing", "text"), [(5, "0.25 s"), (6, "over ")])
+def test_missing_replies_make_the_p95_a_lower_bound(missing: int, text: str) -> None:
+    sent_s = time.monotonic() - 10
+    requests = [Request("", sent_s) for _ in range(100)]
+    for request in requests[missing:]:
+        request.replied_s = sent_s + 0.25
+    assert str(compute_percentile(requests, 95)).startswith(text)

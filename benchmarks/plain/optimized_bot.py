@@ -1,9 +1,10 @@
-"""The plain game on aiogram's ``Dispatcher``."""
+"""The optimized bot: `OptimizedGame` on aiogram."""
 
 import os
 from contextlib import suppress
 from typing import Final
 
+import aiosqlite
 import uvloop
 from aiogram import Bot, Dispatcher
 from aiogram.client.session.aiohttp import AiohttpSession
@@ -11,13 +12,14 @@ from aiogram.client.telegram import TelegramAPIServer
 from aiogram.exceptions import TelegramBadRequest
 from aiogram.filters import Command
 from aiogram.types import CallbackQuery, InlineKeyboardButton, InlineKeyboardMarkup, Message
+from pydantic_core import from_json
 
-from benchmarks.plain.game import KEYBOARD, Game
+from benchmarks.plain.game import DATABASE, KEYBOARD, OptimizedGame
 
 _CONNECTIONS: Final = 300
-"""The default of 100 is the limit on fast cores, and 1,000 gained nothing."""
+"""The default pool size of 100 limits throughput on fast cores, and 1,000 was no faster."""
 
-dispatcher = Dispatcher()
+dispatcher = Dispatcher(disable_fsm=True)  # the FSM middleware would run for every update
 
 
 class _Client:
@@ -25,25 +27,25 @@ class _Client:
         self._bot = bot
         self._keyboard = InlineKeyboardMarkup(inline_keyboard=list(map(_build_row, KEYBOARD)))
 
-    async def send_board(self, chat_id: int, html: str) -> int:
+    async def send_board(self, tg_chat_id: int, html: str) -> int:
         board = await self._bot.send_message(
-            chat_id, html, parse_mode="HTML", reply_markup=self._keyboard
+            tg_chat_id, html, parse_mode="HTML", reply_markup=self._keyboard
         )
         return board.message_id
 
-    async def edit_board(self, chat_id: int, board_id: int, html: str) -> None:
+    async def edit_board(self, tg_chat_id: int, board_id: int, html: str) -> None:
         with suppress(TelegramBadRequest):
             await self._bot.edit_message_text(
                 html,
-                chat_id=chat_id,
+                chat_id=tg_chat_id,
                 message_id=board_id,
                 parse_mode="HTML",
                 reply_markup=self._keyboard,
             )
 
-    async def delete_board(self, chat_id: int, board_id: int) -> None:
+    async def delete_board(self, tg_chat_id: int, board_id: int) -> None:
         with suppress(TelegramBadRequest):
-            await self._bot.delete_message(chat_id, board_id)
+            await self._bot.delete_message(tg_chat_id, board_id)
 
     async def show_toast(self, query_id: str, text: str) -> None:
         await self._bot.answer_callback_query(query_id, text)
@@ -54,20 +56,20 @@ def _build_row(labels: list[str]) -> list[InlineKeyboardButton]:
 
 
 @dispatcher.message(Command("newgame"))
-async def _start_round(message: Message, game: Game) -> None:
+async def _start_round(message: Message, game: OptimizedGame) -> None:
     await game.start_round(message.chat.id)
 
 
 # No filter: aiogram would run ``F.text`` in a thread, for each update.
 @dispatcher.message()
-async def _handle_text(message: Message, game: Game) -> None:
+async def _handle_text(message: Message, game: OptimizedGame) -> None:
     if message.from_user and message.text:
         name = message.from_user.first_name
         await game.handle_text(message.chat.id, message.message_id, name, message.text)
 
 
 @dispatcher.callback_query()
-async def _handle_press(query: CallbackQuery, game: Game) -> None:
+async def _handle_press(query: CallbackQuery, game: OptimizedGame) -> None:
     if query.message and query.data:
         user = query.from_user
         await game.handle_press(
@@ -77,8 +79,12 @@ async def _handle_press(query: CallbackQuery, game: Game) -> None:
 
 async def _main() -> None:
     api = TelegramAPIServer.from_base(os.environ["CODEMOJEX_TELEGRAM_API"])
-    bot = Bot(os.environ["TELEGRAM_TOKEN"], AiohttpSession(api=api, limit=_CONNECTIONS))
-    await dispatcher.start_polling(bot, game=await Game.open(_Client(bot)))
+    session = AiohttpSession(api=api, limit=_CONNECTIONS, json_loads=from_json)
+    bot = Bot(os.environ["TELEGRAM_TOKEN"], session)
+    async with aiosqlite.connect(DATABASE) as database:
+        game = OptimizedGame(_Client(bot), database)
+        await game.load()
+        await dispatcher.start_polling(bot, game=game)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,38 @@
+"""The load and duration of each part of the comparison."""
+
+from dataclasses import dataclass
+from typing import Final
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """Benchmark parameters. The defaults produce the table in docs/scaling.md.
+
+    Attributes:
+        wave_size: The number of groups that act simultaneously while CPU time is measured.
+        cpu_warm_up_s: Codemojex deletes a board ten seconds after replacing it, so it takes at
+            least that long to reach a steady state.
+        flood_rate: Guesses per second in the flooding room.
+        grace_s: How long a bot gets to catch up after the load has stopped.
+    """
+
+    wave_size: int = 200
+    cpu_warm_up_s: float = 12
+    cpu_measure_s: float = 50
+    quiet_groups: int = 100
+    flood_rate: int = 600
+    latency_warm_up_s: float = 3
+    latency_measure_s: float = 20
+    grace_s: float = 5
+
+
+QUICK_PLAN: Final = Plan(
+    wave_size=4,
+    cpu_warm_up_s=0,
+    cpu_measure_s=0.1,
+    quiet_groups=20,
+    flood_rate=100,
+    latency_warm_up_s=0,
+    latency_measure_s=1,
+    grace_s=0.5,
+)

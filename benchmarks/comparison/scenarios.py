@@ -1,0 +1,86 @@
+"""The latency and crash scenarios. They test one bot at a time, and return table cells by row."""
+
+import asyncio
+import time
+from collections.abc import Sequence
+from itertools import cycle
+from typing import Final
+
+from benchmarks.comparison.bots import RunningBot
+from benchmarks.comparison.plan import Plan
+from benchmarks.crowd import offer
+from benchmarks.latency import compute_percentile, detect_overload, select_since, wait_for_replies
+from benchmarks.players import INTERVAL_S, Group
+from testbed.waiting import TIMEOUT_S
+
+INVALID: Final = "invalid"
+"""Replaces a result that was measured while the load generator was overloaded."""
+NEVER_STORED: Final = "Crash: guesses never stored"
+NEVER_REPLIED: Final = "Crash: guesses never replied to"
+_FLOODERS: Final = 300
+
+
+async def measure_quiet(bot: RunningBot, plan: Plan) -> dict[str, str]:
+    groups = await bot.open_groups(plan.quiet_groups)
+    return {"Quiet-room p95 latency, no flood": await _measure_p95(groups, plan)}
+
+
+async def measure_flood(bot: RunningBot, plan: Plan) -> dict[str, str]:
+    """Flood one room, and measure the latency in the others and how much of the flood is stored."""
+    flooded, *quiet = await bot.open_groups(1 + plan.quiet_groups)
+    flooded.chat.on_text = lambda _: None  # matching these replies would overload the generator
+    flooders = cycle([bot.telegram.user("Flooder") for _ in range(_FLOODERS)])
+    stored_before = bot.count_stored_guesses()
+
+    async def flood() -> float:
+        duration_s = plan.latency_warm_up_s + plan.latency_measure_s
+        await offer(lambda: flooded.type_guess(next(flooders)), plan.flood_rate, duration_s)
+        await asyncio.sleep(plan.grace_s)
+        stored_quiet = sum(guess.replied.is_set() for group in quiet for guess in group.guesses)
+        return (bot.count_stored_guesses() - stored_before - stored_quiet) / len(flooded.guesses)
+
+    p95, share = await asyncio.gather(_measure_p95(quiet, plan), flood())
+    return {
+        f"Quiet-room p95 latency, flood of {plan.flood_rate} guesses/s": p95,
+        "Share of the flood stored": INVALID if p95 == INVALID else f"{share:.0%}",
+    }
+
+
+async def measure_crash(bot: RunningBot, plan: Plan) -> dict[str, str]:
+    """Kill the bot as soon as it has acknowledged a burst of guesses, and restart it.
+
+    This is the worst moment for a crash, because Telegram won't deliver those updates again. Each
+    group sends only one guess, so that a later reply can't hide a missing one.
+    """
+    probe, *groups = await bot.open_groups(1 + plan.quiet_groups)
+    await wait_for_replies([await probe.type_guess()])
+    await asyncio.sleep(plan.grace_s)  # start from an idle bot
+    stored_before = bot.count_stored_guesses()
+    burst = await asyncio.gather(*(group.type_guess() for group in groups))
+    await bot.telegram.updates.wait_until_acknowledged()
+    bot.kill_and_restart()
+    new_guess = await probe.type_guess()
+    await new_guess.replied.wait()
+    # A missing reply from Codemojex fails the run, so allow for a slow machine. The plain bots
+    # never retry, so a longer timeout wouldn't change their results.
+    await wait_for_replies(burst, plan.grace_s if bot.is_plain else TIMEOUT_S)
+    stored = bot.count_stored_guesses() - stored_before
+    return {
+        NEVER_STORED: str(len([*burst, new_guess]) - stored),
+        NEVER_REPLIED: str(sum(guess.replied_s is None for guess in burst)),
+        "Crash: time until a new guess gets a reply": f"{new_guess.latency_s:.1f} s",
+    }
+
+
+async def _measure_p95(groups: Sequence[Group], plan: Plan) -> str:
+    """Send guesses on a fixed schedule, so that a slow bot receives the same load as a fast one."""
+    rotation = cycle(groups)
+    measured_from_s = time.monotonic() + plan.latency_warm_up_s
+    duration_s = plan.latency_warm_up_s + plan.latency_measure_s
+    is_overloaded, _ = await asyncio.gather(
+        detect_overload(duration_s),
+        offer(lambda: next(rotation).type_guess(), len(groups) / INTERVAL_S, duration_s),
+    )
+    guesses = select_since(measured_from_s, (group.guesses for group in groups))
+    await wait_for_replies(guesses, plan.grace_s)
+    return INVALID if is_overloaded else str(compute_percentile(guesses, 95))
