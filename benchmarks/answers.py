@@ -1,7 +1,7 @@
-"""How long a typed guess waits for its score in the chat, whatever limits Telegram has.
+"""Measures the reply latency of typed guesses under several simulated Telegram rate limits.
 
-Each group types a guess every ten seconds. With ``CODEMOJEX_BASELINE``, each run is followed by the
-same run of that checkout.
+Each group types a guess every ten seconds. If ``CODEMOJEX_BASELINE`` is set, each scenario is
+repeated with that checkout.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ from testbed.fake_telegram import FakeTelegram, Fault, GlobalLimit
 
 _SLOW_MODE_S: Final = 10
 _SLOW_MODE_GUESSES: Final = 3
-"""Per interval, so that the board must move more often than slow mode allows."""
+"""Guesses per interval. At this rate, the board must be resent faster than slow mode allows."""
 _GLOBAL_RATE: Final = 30
 _HICCUP_AT_S: Final = 5
 _RECOVERY_S: Final = 15
@@ -29,9 +29,10 @@ _RECOVERY_S: Final = 15
 
 @dataclass(frozen=True, slots=True)
 class _Plan:
-    """``slow_groups`` play beside ``groups``.
+    """The parameters of a scenario. ``slow_groups`` are additional groups in slow mode.
 
-    With ``hiccup_s``, only the guesses from ``_RECOVERY_S`` after its start are timed.
+    If ``hiccup_s`` is set, Telegram returns HTTP 429 for that long, and latency is measured from
+    ``_RECOVERY_S`` after those errors begin.
     """
 
     groups: int = 500
@@ -51,19 +52,19 @@ class _Run:
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
     quiet = _Plan(groups=300, duration_s=30)
-    yield from _report_waits("no limit", quiet)
+    yield from _report_waits("no global limit", quiet)
     if is_quick:
         return
-    yield from _report_waits("150 more in slow mode", replace(quiet, slow_groups=150))
-    aim = "about as fast as with no limit"
+    yield from _report_waits("plus 150 in slow mode", replace(quiet, slow_groups=150))
+    aim = "about the same as with no limit"
     held = replace(quiet, slow_groups=100, holds_slow_mode=True)
-    yield from _report_waits("100 more whose calls slow mode holds", held, aim)
+    yield from _report_waits("plus 100 in slow mode with delayed responses", held, aim)
     many = _Plan(groups=1_000, duration_s=35)
-    yield from _report_waits("no limit", many)
-    yield from _report_waits("after 4 s of refused calls", replace(many, hiccup_s=4), aim)
-    yield from _report_rate("refuses calls", _Plan(limit=GlobalLimit.REFUSE))
+    yield from _report_waits("no global limit", many)
+    yield from _report_waits("after 4 s of HTTP 429 errors", replace(many, hiccup_s=4), aim)
+    yield from _report_rate("returns HTTP 429", _Plan(limit=GlobalLimit.REFUSE))
     yield from _report_rate("bans the bot", _Plan(limit=GlobalLimit.BAN, duration_s=120))
-    yield from _report_rate("holds calls", _Plan(limit=GlobalLimit.HOLD))
+    yield from _report_rate("delays responses", _Plan(limit=GlobalLimit.HOLD))
 
 
 def _run_versions(plan: _Plan) -> list[_Run]:
@@ -72,14 +73,18 @@ def _run_versions(plan: _Plan) -> list[_Run]:
 
 def _report_waits(case: str, plan: _Plan, aim: str = "") -> Iterator[Figure]:
     p95s_ms = [run.p95_ms for run in _run_versions(plan)]
-    yield compare_with_baseline(f"{plan.groups} groups, {case}: p95", "ms", p95s_ms, aim)
+    yield compare_with_baseline(f"{plan.groups} groups, {case}: p95 latency", "ms", p95s_ms, aim)
 
 
 def _report_rate(case: str, plan: _Plan) -> Iterator[Figure]:
     runs = _run_versions(plan)
-    title = f"Telegram {case} beyond {_GLOBAL_RATE} a second"
-    yield compare_with_baseline(f"{title}: messages", "/s", [run.messages_per_s for run in runs])
-    yield compare_with_baseline(f"{title}: refused", "%", [run.refused_percent for run in runs])
+    title = f"Telegram {case} above {_GLOBAL_RATE} requests/s"
+    yield compare_with_baseline(
+        f"{title}: messages sent", "/s", [run.messages_per_s for run in runs]
+    )
+    yield compare_with_baseline(
+        f"{title}: requests rejected", "%", [run.refused_percent for run in runs]
+    )
 
 
 async def _play(python: str, plan: _Plan) -> _Run:
@@ -112,11 +117,11 @@ async def _refuse_sends(telegram: FakeTelegram, duration_s: int) -> None:
 
 async def _open_rounds(groups: Sequence[Group]) -> None:
     await asyncio.gather(*(group.open_round() for group in groups))
-    await asyncio.sleep(2)  # the first boards no longer count against a global limit
+    await asyncio.sleep(2)  # let the first boards leave the global rate limit window
 
 
 async def _type_in_slow_mode(group: Group) -> None:
-    """All of these groups type at the same moment."""
+    """Enable slow mode and keep guessing. All slow-mode groups guess simultaneously."""
     group.chat.slow_mode_s = _SLOW_MODE_S
     while True:
         await group.type_guess()

@@ -1,4 +1,4 @@
-"""Whether the edits of the daily's cards delay guesses. Rate limits are simulated."""
+"""Measures whether updating daily results cards delays guesses, with rate limits enabled."""
 
 import asyncio
 import sys
@@ -24,9 +24,9 @@ from testbed.waiting import wait_until
 _SOLVERS: Final = 20
 _MANY_GROUPS: Final = 200
 _GUESS_GAP_S: Final = 5
-"""Between two guesses in one group. Faster guesses wait for the group's rate limit anyway."""
+"""The interval between guesses in a group. A shorter one would hit the per-chat rate limit."""
 _CARD_TIMEOUT_MS: Final = 90_000
-"""A card waits during a lively round, and for up to a minute afterwards."""
+"""Card updates are postponed during a busy round, and for up to a minute afterwards."""
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
@@ -38,17 +38,17 @@ async def _play(database: str) -> list[Figure]:
     async with FakeTelegram() as telegram, run_up(sys.executable, database, telegram) as running:
         bot = load_settings().model_copy(update={"database_url": SecretStr(running.database_url)})
         own_s = await _time_own_guesses(bot, telegram)
-        calm_s, beside_s = await _time_other_chats(bot, telegram)
+        calm_s, busy_s = await _time_other_chats(bot, telegram)
         telegram.assert_clean()
-    other_chats = f"other chats beside a solver of {_MANY_GROUPS} groups, p95, {database}"
+    other_chats = f"{database}: p95 latency in other chats while {_MANY_GROUPS} cards are updated"
     return [
-        Figure(f"guess while {_SOLVERS} members solve, slowest, {database}", own_s, "s"),
-        compare(other_chats, "s", [beside_s], "without the solver", [calm_s]),
+        Figure(f"{database}: max latency while {_SOLVERS} members solve the puzzle", own_s, "s"),
+        compare(other_chats, "s", [busy_s], "without card updates", [calm_s]),
     ]
 
 
 async def _time_own_guesses(bot: Settings, telegram: FakeTelegram) -> float:
-    """Return the slowest answer time while a member solves every three seconds."""
+    """Return the maximum reply latency while a member solves the puzzle every three seconds."""
     members = [telegram.user(f"Member {number}") for number in range(_SOLVERS)]
     group = telegram.supergroup("Busy", *members)
     card = await _ask_for_card(group)
@@ -63,7 +63,7 @@ async def _time_own_guesses(bot: Settings, telegram: FakeTelegram) -> float:
 
 
 async def _time_other_chats(bot: Settings, telegram: FakeTelegram) -> tuple[float, float]:
-    """Return the p95 of five guesses a second, first without the solver and then beside them."""
+    """Return the p95 latency at 5 guesses/s, before and while many cards are updated."""
     solver = telegram.user("Everywhere")
     groups = [telegram.supergroup("Club", solver) for _ in range(_MANY_GROUPS)]
     cards = await asyncio.gather(*map(_ask_for_card, groups))
@@ -74,9 +74,9 @@ async def _time_other_chats(bot: Settings, telegram: FakeTelegram) -> tuple[floa
     await asyncio.sleep(_GUESS_GAP_S)
     calm_s = await _time_guesses(guesses, count=75)
     await solve(bot, telegram, solver, wrong_guesses=0)
-    beside_s = await _time_guesses(guesses, count=75)
+    busy_s = await _time_guesses(guesses, count=75)
     await wait_until(lambda: all(card.edited_ms for card in cards), "all cards are edited")
-    return quantiles(calm_s, n=20)[-1], quantiles(beside_s, n=20)[-1]
+    return quantiles(calm_s, n=20)[-1], quantiles(busy_s, n=20)[-1]
 
 
 async def _ask_for_card(group: Chat) -> Message:
@@ -85,7 +85,7 @@ async def _ask_for_card(group: Chat) -> Message:
 
 
 async def _join_all(bot: Settings, groups: list[Chat]) -> None:
-    """Join by SQL, because the bot lets one account join only ten groups a minute."""
+    """Insert the memberships directly, because an account can join only ten groups a minute."""
     async with open_database(bot) as database, database.transaction() as sql:
         player_id = await players.find(sql, groups[0].owner.id)
         assert player_id is not None
@@ -94,7 +94,7 @@ async def _join_all(bot: Settings, groups: list[Chat]) -> None:
 
 
 async def _time_guesses(guesses: list[tuple[Chat, str]], count: int) -> list[float]:
-    """Type wrong guesses at a steady rate, and return the seconds until each is answered."""
+    """Type wrong guesses at a steady rate, and return their reply latencies in seconds."""
     timings = []
     for group, guess in islice(cycle(guesses), count):
         timings.append(asyncio.create_task(_time_guess(group, guess)))

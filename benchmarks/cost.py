@@ -1,7 +1,8 @@
-"""What a guess costs: SQL statements, Redis calls and CPU time.
+"""Measures the CPU time, SQL statements and Redis calls per guess, on PostgreSQL.
 
-To compare with another commit, check it out, run ``make tools`` there, and name its folder in
-``CODEMOJEX_BASELINE``. Each version gets its own bot, worker and servers, and their runs alternate.
+To compare with another commit, check it out, run ``make tools`` there, and set
+``CODEMOJEX_BASELINE`` to its path. Each version gets its own bot process, worker, Valkey and
+database. They run concurrently on one core, so that machine noise affects both equally.
 """
 
 from __future__ import annotations
@@ -118,49 +119,49 @@ class _Version:
         await self._guess_together(self._players, Player.tap_guess)
 
     async def type_one_by_one(self) -> None:
-        async with self._measure_cpu("a typed guess"):
+        async with self._measure_cpu("typed guess"):
             await self._guess_one_by_one(self._players * 3, Player.type_guess)
 
     async def tap_one_by_one(self) -> None:
-        async with self._measure_cpu("a tapped guess"):
+        async with self._measure_cpu("guess entered with buttons"):
             await self._guess_one_by_one(self._players, Player.tap_guess)
 
     async def end_rounds(self) -> None:
         winners = await open_rounds(self._telegram, self._database, 2 * _CHATS)
         await self._guess_together(winners * 8, Player.type_guess)
-        async with self._measure_cpu("a round's end"):
+        async with self._measure_cpu("winning guess"):
             await self._guess_one_by_one(
                 winners, lambda each: each.type_emoji_ids(each.round.secret)
             )
 
     async def flood(self) -> None:
-        async with self._measure_cpu("a guess in a flood"):
+        async with self._measure_cpu("typed guess during a flood"):
             await self._guess_together(self._players * 30, Player.type_guess)
 
     async def tap_together(self) -> None:
-        async with self._measure_cpu("a guess while 48 people tap"):
+        async with self._measure_cpu("guess entered with buttons, 48 concurrent players"):
             for _ in range(3):
                 await self._guess_together(self._players, Player.tap_guess)
 
     async def count_calls(self) -> None:
-        """Count each guess alone, so that the median leaves out background work."""
+        """Count the calls for each guess separately, so the median excludes background work."""
         await self._set_log_statement("all")
         for player in self._players:
-            async with self._count_calls("a typed guess"):
-                await _wait_for_answer(player.chat, player.type_guess())
-            async with self._count_calls("a tapped guess"):
-                await _wait_for_answer(player.chat, player.tap_guess())
+            async with self._count_calls("typed guess"):
+                await _wait_for_reply(player.chat, player.type_guess())
+            async with self._count_calls("guess entered with buttons"):
+                await _wait_for_reply(player.chat, player.tap_guess())
             self._guesses += 2
         await self._set_log_statement("none")
 
     async def _guess_one_by_one(self, players: Sequence[Player], guess: Action) -> None:
         for player in players:
-            await _wait_for_answer(player.chat, guess(player))
+            await _wait_for_reply(player.chat, guess(player))
         self._guesses += len(players)
         await wait_for_rows(self._database, outbox, 0)
 
     async def _guess_together(self, players: Sequence[Player], guess: Action) -> None:
-        """Hold the answers back meanwhile, because a slower version would send more messages."""
+        """Send guesses with delivery paused, because a slower version would merge fewer replies."""
         messages = Lanes(self._redis, "cm.notify", job_kind=MESSAGE)
         await messages.pause_queue()
         await act_in_turn(players, guess)
@@ -177,7 +178,7 @@ class _Version:
         yield
         used_s = sum(map(read_cpu_s, pids)) - before_s
         per_guess_ms = 1_000 * used_s / (self._guesses - guesses_before)
-        self.samples[_Metric(f"CPU of {name}", "ms")].append(per_guess_ms)
+        self.samples[_Metric(f"CPU time per {name}", "ms")].append(per_guess_ms)
 
     @asynccontextmanager
     async def _count_calls(self, name: str) -> AsyncIterator[None]:
@@ -186,12 +187,12 @@ class _Version:
             log.read()
             before = await self._redis.info("stats")
             yield
-            await asyncio.sleep(0.05)  # the worker cleans up after the answer
+            await asyncio.sleep(0.05)  # the worker cleans up after sending the reply
             after = await self._redis.info("stats")
             statements = len(_STATEMENT.findall(log.read()))
         calls = after["total_reads_processed"] - before["total_reads_processed"]
-        self.samples[_Metric(f"SQL statements of {name}", "")].append(statements)
-        self.samples[_Metric(f"Redis calls of {name}", "")].append(calls - 1)  # INFO
+        self.samples[_Metric(f"SQL statements per {name}", "")].append(statements)
+        self.samples[_Metric(f"Redis calls per {name}", "")].append(calls - 1)  # exclude our INFO
 
     async def _set_log_statement(self, value: str) -> None:
         async with self._database.autocommit() as sql:
@@ -199,7 +200,7 @@ class _Version:
             await sql.execute(select(func.pg_reload_conf()))
 
 
-async def _wait_for_answer(chat: Chat, request: Awaitable[object]) -> None:
+async def _wait_for_reply(chat: Chat, request: Awaitable[object]) -> None:
     shown = len(chat.sent)
     await request
-    await wait_until(lambda: len(chat.sent) > shown, "the chat has an answer", _TIMEOUT_MS)
+    await wait_until(lambda: len(chat.sent) > shown, "the chat has a reply", _TIMEOUT_MS)

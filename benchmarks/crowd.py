@@ -1,4 +1,4 @@
-"""Players in many groups who act at the same time."""
+"""Helpers that generate concurrent load from many players."""
 
 import asyncio
 import time
@@ -21,7 +21,7 @@ Action = Callable[[Player], Coroutine[None, None, None]]
 
 
 async def act_in_turn(players: Iterable[Player], action: Action) -> None:
-    """Let each player act once, a hundred at a time."""
+    """Run ``action`` once for each player, with limited concurrency."""
     waiting = iter(players)
 
     async def act() -> None:
@@ -43,7 +43,7 @@ async def wait_for_rows(database: Database, table: Table, count: int) -> None:
 async def offer(
     action: Callable[[], Coroutine[None, None, object]], rate: float, duration_s: float
 ) -> None:
-    """Begin ``rate`` actions a second, however slow they are. Return when all have ended."""
+    """Start ``rate`` actions per second (open-loop load), and return when all have finished."""
     began_s = time.monotonic()
     async with asyncio.TaskGroup() as tasks:
         for number in range(round(rate * duration_s)):

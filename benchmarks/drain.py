@@ -1,6 +1,6 @@
-"""One worker process of the lanes, dramatiq and saq on the same jobs. Used by docs/lanes.md.
+"""Compares our queue with dramatiq and saq, using one worker process each, for docs/lanes.md.
 
-``benchmarks/queues.py`` has the scenarios, and the settings of each queue.
+The scenarios and queue settings are in ``benchmarks/queues.py``.
 """
 
 import json
@@ -17,13 +17,17 @@ from benchmarks.queues import QUEUES, Result
 def measure(*, is_quick: bool) -> Iterator[Figure]:
     run_count = 1 if is_quick else 5
     runs = _run_in_turns("empty", run_count)
-    yield from _compare("empty jobs of 1,000 tenants", "jobs/s", runs, "jobs_per_s")
+    yield from _compare("throughput, no-op jobs from 1,000 tenants", "jobs/s", runs, "jobs_per_s")
     runs = _run_in_turns("import", run_count)
-    yield from _compare("3,000 jobs of 20 ms", "jobs/s", runs, "jobs_per_s")
-    yield from _compare("two small tenants behind them", "ms", runs, "late_ms")
+    yield from _compare(
+        "throughput, backlog of 3,000 jobs of 20 ms each", "jobs/s", runs, "jobs_per_s"
+    )
+    yield from _compare(
+        "time to serve two small tenants during that backlog", "ms", runs, "late_ms"
+    )
     for queue in QUEUES:
         served = _run(queue, "hang").late_count
-        yield Figure(f"{queue}: tenants served beside 100 jobs that hang", served, "of 20")
+        yield Figure(f"{queue}: other tenants served while 100 jobs hang", served, "of 20")
 
 
 def _compare(

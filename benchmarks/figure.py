@@ -12,35 +12,35 @@ from bot.runtime.valkey import EmbeddedValkey
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """A measured value, and its ratio to the baseline named in ``beside``.
+    """A measured value, optionally with its ratio to the result named in ``reference``.
 
-    ``aim`` is the guarantee in docs/reliability-tests.md, such as "at most 10 s".
+    ``aim`` is the guarantee from docs/reliability-tests.md, such as "at most 10 s".
     """
 
     what: str
     value: float
     unit: str
-    beside: str = ""
+    reference: str = ""
     ratio: float | None = None
     aim: str = ""
 
     def __str__(self) -> str:
-        times = "" if self.ratio is None else f"{self.ratio:.2f}x {self.beside}"
-        aim = f"(promised: {self.aim})" if self.aim else ""
+        times = "" if self.ratio is None else f"{self.ratio:.2f}x {self.reference}"
+        aim = f"(guarantee: {self.aim})" if self.aim else ""
         notes = f"{times} {aim}".strip()
-        return f"{self.what:58} {round_figure(self.value):>8} {self.unit:8} {notes}".rstrip()
+        return f"{self.what:68} {round_figure(self.value):>8} {self.unit:8} {notes}".rstrip()
 
 
 def compare(
-    what: str, unit: str, runs: Sequence[float], beside: str, others: Sequence[float], **aim: str
+    what: str, unit: str, runs: Sequence[float], reference: str, others: Sequence[float], **aim: str
 ) -> Figure:
     """Compare the medians of two sets of runs."""
     value, other = median(runs), median(others)
-    return Figure(what, value, unit, f"{beside} ({round_figure(other)})", value / other, **aim)
+    return Figure(what, value, unit, f"{reference} ({round_figure(other)})", value / other, **aim)
 
 
 def compare_with_baseline(what: str, unit: str, values: Sequence[float], aim: str = "") -> Figure:
-    """``values`` has this checkout's value, and then the baseline's if there is one."""
+    """Build a result from the value for this checkout, optionally followed by the baseline."""
     ours, *baseline = values
     if not any(baseline):
         return Figure(what, ours, unit, aim=aim)
@@ -48,7 +48,7 @@ def compare_with_baseline(what: str, unit: str, values: Sequence[float], aim: st
 
 
 def round_figure(value: float) -> str:
-    """Round to the significant digits."""
+    """Format a value with two decimal places, or with none if it is 100 or more."""
     return f"{value:,.0f}" if value >= 100 else f"{value:.2f}"
 
 

@@ -1,7 +1,7 @@
-"""Memory and disk space of a guess and a round. Used by docs/scaling.md.
+"""Measures memory and disk usage per process, guess and round, for docs/scaling.md.
 
-Groups of four play a ``normal`` round: first with ``codemojex up`` on SQLite, then with a bot and
-a worker on PostgreSQL.
+Groups of four play a ``normal`` round, first with ``codemojex up`` on SQLite, and then with a bot
+process and a worker on PostgreSQL.
 """
 
 import asyncio
@@ -85,7 +85,11 @@ class _Run:
 
     async def measure_sizes(self) -> None:
         for name in self._installation.processes:
-            self._add_figure(f"memory of {name}", read_resident_bytes(self._pids[name]) / 1e6, "MB")
+            self._add_figure(
+                f"resident memory of `codemojex {name}`",
+                read_resident_bytes(self._pids[name]) / 1e6,
+                "MB",
+            )
         groups = len(self._telegram.chats)
         await self._measure_tables("guess", self._guesses, "guesses")
         await self._measure_tables("round", groups, "rounds", "standings")
@@ -99,17 +103,17 @@ class _Run:
         async with self._database.reading() as sql:
             for table in tables:
                 size += (await sql.execute(query, {"name": table})).scalar_one()
-        self._add_figure(f"{what}, in the database", size / count, "bytes")
+        self._add_figure(f"database size per {what}", size / count, "bytes")
 
     async def _measure_idempotency_keys(self) -> None:
         size = 0
         async with Redis.from_url(self._installation.valkey.url) as redis:
             for key in await redis.keys("emq:*:d:*"):
                 size += await redis.memory_usage(key) or 0
-        self._add_figure("guess, in Valkey", size / self._guesses, "bytes")
+        self._add_figure("Valkey memory per guess", size / self._guesses, "bytes")
 
     async def _guess(self, players: Sequence[Player], action: Action) -> None:
-        """Let all players guess. Answers are held back, or a slow machine would send more."""
+        """Send guesses with delivery paused, because a slow machine would merge fewer replies."""
         self._guesses += len(players) * _GUESSES_PER_STEP
         await self._messages.pause_queue()
         for _ in range(_GUESSES_PER_STEP):

@@ -23,7 +23,7 @@ PROCESSES: Final = {"SQLite": ("up",), "PostgreSQL": ("bot", "worker")}
 def open_installation(
     database: str = "PostgreSQL", *, is_durable: bool = True
 ) -> Iterator[Installation]:
-    """Start fresh servers in a temporary directory."""
+    """Start Valkey and PostgreSQL with empty temporary data directories."""
     with (
         tempfile.TemporaryDirectory(prefix="codemojex-bench-") as home,
         Installation(Path(home), is_durable=is_durable) as installation,
@@ -34,7 +34,7 @@ def open_installation(
 
 
 def list_pythons() -> list[str]:
-    """Return this checkout's Python, and that of ``CODEMOJEX_BASELINE`` if it is set."""
+    """Return the Python interpreters of this checkout and of ``CODEMOJEX_BASELINE``, if set."""
     return list(filter(None, [sys.executable, find_baseline_python()]))
 
 
@@ -46,7 +46,7 @@ async def run_up(python: str, database: str, telegram: FakeTelegram) -> AsyncIte
         await asyncio.to_thread(installation.configure, telegram.url, telegram.token)
         await installation.start("up")
         yield installation
-        installation.kill("up")  # a shutdown would first send the answers that wait
+        installation.kill("up")  # a graceful shutdown would first send the pending replies
 
 
 @asynccontextmanager
@@ -74,7 +74,7 @@ def pin_to_one_core() -> Iterator[None]:
 
 
 def find_pids(installation: Installation) -> dict[str, int]:
-    """Return the processes and servers in use, by their names."""
+    """Return the PIDs of the application processes, Valkey and PostgreSQL, by name."""
     pids = {name: process.pid for name, process in installation.processes.items()}
     assert installation.valkey.pid is not None
     pids["Valkey"] = installation.valkey.pid

@@ -1,7 +1,8 @@
 """Runs one scenario of the drain benchmark: ``python -m benchmarks.queues QUEUE SCENARIO URL``.
 
-Each queue runs one job a call, and 32 at once. We switch off what the others do beyond the lanes:
-dramatiq's middleware, and saq's results, timeouts and upkeep. It prints a `Result` as JSON.
+Each queue passes one job per handler call, with a concurrency of 32. For a fair comparison, we
+disable dramatiq's middleware and saq's results, timeouts and upkeep tasks. The script prints a
+`Result` as JSON.
 """
 
 import asyncio
@@ -56,7 +57,7 @@ SCENARIOS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """``late_ms`` counts from sending the late jobs until the last of ``late_count`` was done."""
+    """The outcome of a run. ``late_count`` of the late jobs finished, within ``late_ms``."""
 
     jobs_per_s: float
     late_ms: float
@@ -123,7 +124,7 @@ class _Dramatiq:
 
 class _SaqWorker(saq.Worker[Any]):
     async def upkeep(self) -> list[asyncio.Task[None]]:
-        """Its sweep at startup would mistake the first running jobs for abandoned ones."""
+        """Disable upkeep, because its first sweep would treat running jobs as abandoned."""
         return []
 
 

@@ -1,7 +1,7 @@
-"""How long the players of one lively group wait for their scores, within Telegram's limit for it.
+"""Measures reply latency in busy groups, where the per-chat rate limit is the bottleneck.
 
-Each player guesses 5 to 19 seconds after their last score. With ``CODEMOJEX_BASELINE``, that
-checkout plays too.
+Each player guesses 5 to 19 seconds after seeing their last score. If ``CODEMOJEX_BASELINE`` is set,
+the benchmark is repeated with that checkout.
 """
 
 import asyncio
@@ -30,8 +30,8 @@ class _Kind:
 
     @property
     def title(self) -> str:
-        rounds = "round after round" if self.has_many_rounds else "one long round"
-        return f"{self.typists} typists, {rounds}"
+        rounds = "consecutive rounds" if self.has_many_rounds else "one long round"
+        return f"{self.typists} players, {rounds}"
 
 
 _KINDS: Final = (
@@ -49,12 +49,12 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
     for kind in _KINDS:
         means_s = [fmean(waits_s[kind]) for waits_s in runs]
         longest_s = [max(waits_s[kind]) for waits_s in runs]
-        yield compare_with_baseline(f"{kind.title}: mean wait", "s", means_s)
-        yield compare_with_baseline(f"{kind.title}: longest wait", "s", longest_s)
+        yield compare_with_baseline(f"{kind.title}: mean reply latency", "s", means_s)
+        yield compare_with_baseline(f"{kind.title}: max reply latency", "s", longest_s)
 
 
 async def _play(python: str, duration_s: int) -> dict[_Kind, list[float]]:
-    """Return the waits in seconds."""
+    """Return the reply latencies in seconds for each kind of group."""
     async with run_strictly(python) as (telegram, database), asyncio.TaskGroup() as tasks:
         groups = {Group(telegram, database): kind for kind in _KINDS * _GROUPS_PER_KIND}
         playing = [tasks.create_task(_play_rounds(*pair)) for pair in groups.items()]
@@ -68,7 +68,7 @@ async def _play(python: str, duration_s: int) -> dict[_Kind, list[float]]:
 
 
 async def _play_rounds(group: Group, kind: _Kind) -> None:
-    """Start the next round as soon as the last one is revealed."""
+    """Play rounds back to back until cancelled."""
     players = [group.chat.telegram.user(f"Player {number}") for number in range(kind.typists)]
     while True:
         await group.open_round()
@@ -88,7 +88,7 @@ class _Round:
         self._is_won = False
 
     async def guess_again_and_again(self, player: User) -> None:
-        """Return once this player has won, and has seen the reveal."""
+        """Keep guessing until this player wins and receives the round-over message."""
         while True:
             await asyncio.sleep(random.uniform(*_THINKING_S))
             if self._is_won:

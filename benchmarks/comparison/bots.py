@@ -1,4 +1,4 @@
-"""Starts, watches and kills the bots that are compared."""
+"""Starts, monitors and kills the bot processes under test."""
 
 import asyncio
 import gc
@@ -29,7 +29,7 @@ from testbed.servers.postgres import read_last_line
 
 ROUND_TRIP_MS: Final = 100
 _MAX_SILENCE_S: Final = 60
-"""After a kill, Codemojex waits 12 s for its polling lock. Slow cores add the time to start."""
+"""After a crash, Codemojex needs time to start, and up to 12 s for its polling lock to expire."""
 _REPLY_METHODS: Final = ("sendMessage", "editMessageText", "answerCallbackQuery")
 
 _T = TypeVar("_T")
@@ -37,14 +37,14 @@ _T = TypeVar("_T")
 
 @dataclass(frozen=True, slots=True)
 class Bot:
-    """A column of the table. ``library`` is what a plain bot imports, and None for Codemojex."""
+    """A bot under test. ``library`` is the module that a plain bot needs, or None for Codemojex."""
 
     name: str
     command: tuple[str, ...]
     library: str | None = None
 
     def find_import_error(self) -> str | None:
-        """Return why the bot's library doesn't work on this Python, or None if it does."""
+        """Return the error from importing ``library``, or None if the import succeeds."""
         if self.library is None:
             return None
         command = [sys.executable, "-c", f"import {self.library}"]
@@ -118,7 +118,7 @@ class RunningBot:
         """Return the result of a measurement, or cancel it if the bot fails.
 
         Raises:
-            BotFailedError: the process has ended, or has answered nobody for a minute.
+            BotFailedError: If the process exits, or sends no reply for a minute.
         """
         task = asyncio.create_task(measuring)
         replies = self._count_replies()
@@ -161,7 +161,7 @@ class RunningBot:
         return int(count)
 
     async def close(self) -> None:
-        self._kill()  # a shutdown would first send the replies that wait
+        self._kill()  # a graceful shutdown would first send the pending replies
         if self._database is not None:
             await self._database.close()
 
@@ -191,16 +191,19 @@ class RunningBot:
 
 @asynccontextmanager
 async def run_bot(bot: Bot, database_url: str = "") -> AsyncIterator[RunningBot]:
-    """Start a bot on fresh data. Telegram has no rate limits, because the plain bots obey none."""
-    raise_file_limit()  # macOS allows 256 files, which is fewer than a bot's connections
+    """Start a bot, by default on a new SQLite file.
+
+    The simulated Telegram enforces no rate limits, because the simple bot would exceed them.
+    """
+    raise_file_limit()  # the macOS default of 256 open files is too low for the connections
     async with AsyncExitStack() as stack:
-        gc.disable()  # the fake keeps every message, and collecting would stall the schedule
+        gc.disable()  # the simulator keeps every message, so GC pauses would delay the load
         stack.callback(gc.enable)
         home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="codemojex-bench-")))
         valkey = stack.enter_context(EmbeddedValkey(home / "valkey"))
         telegram = await stack.enter_async_context(FakeTelegram(is_unlimited=True))
         telegram.round_trip_ms = ROUND_TRIP_MS
-        telegram.encode_response = to_json  # the default would add 8 ms to a poll of presses
+        telegram.encode_response = to_json  # the default encoder adds 8 ms per 100 button presses
         database_url = database_url or f"sqlite:///{home / game.DATABASE}"
         running = RunningBot(bot, telegram, home, valkey, database_url)
         stack.push_async_callback(running.close)
