@@ -26,7 +26,7 @@ class Model:
         max_attempts: int,
         jobs_per_cycle: int | None,
     ) -> None:
-        """A queue with ``lap_jobs`` is exclusive."""
+        """A queue with ``jobs_per_cycle`` is exclusive."""
         self.state = State()
         self._ceiling = ceiling
         self._jobs_per_cycle = jobs_per_cycle
