@@ -63,8 +63,8 @@ def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) 
     damage = find_damage(original)
     if damage is not None:
         raise ProgramError(
-            f"no backup was made: {original} is damaged ({damage}); keep your older backups, and "
-            "restore the newest"
+            f"backup failed: {original} is damaged ({damage}); keep your existing backups and "
+            "restore the latest one"
         )
     # Save the queue first. Scoring moves guesses from the queue to the database, so the opposite
     # order could miss a guess in both copies.
@@ -120,8 +120,8 @@ def unpack(file: Path, folder: Path) -> Unpacked:
             unpacked = _extract(archive, folder)
     except _READ_ERRORS as error:
         raise ProgramError(
-            f"cannot restore {file} ({error}); check that it is a complete backup, and that the "
-            "disk has room to unpack it"
+            f"cannot restore {file} ({error}); check that it is a complete backup, and that there "
+            "is enough disk space to extract it"
         ) from None
     damage = find_damage(unpacked.database)
     if damage is not None:
@@ -138,8 +138,8 @@ def _extract(archive: ZipFile, folder: Path) -> Unpacked:
     manifest = json.loads(archive.read(_MANIFEST))
     if _parse_version(manifest["version"]) > _parse_version(version("codemojex")):
         raise ProgramError(
-            f"{archive.filename} was made by Codemojex {manifest['version']}, and this is "
-            f"{version('codemojex')}; upgrade first"
+            f"{archive.filename} was created by Codemojex {manifest['version']}, which is newer "
+            f"than this version ({version('codemojex')}); upgrade first"
         )
     archive.extractall(folder, [SQLITE_FILE, _KEYS])
     redis_dump.check_commands(folder / _KEYS)

@@ -39,8 +39,10 @@ _ADD_BOT: Final = "add the bot to the group, and unban it first if it was banned
 _ALLOW_MESSAGES: Final = "allow the bot to send messages in the group, or make it an admin"
 _START_BOT: Final = "unblock the bot in that account, and send it /start"
 _REMEDIES: Final = {
-    "chat not found": "check the ID (a supergroup's begins with -100), and add the bot to the "
-    "group or send it /start from that account",
+    "chat not found": (
+        "check the ID (supergroup IDs start with -100), and add the bot to the group or send it "
+        "/start from that account"
+    ),
     "kicked": _ADD_BOT,
     "not a member": _ADD_BOT,
     "blocked by the user": _START_BOT,
@@ -52,9 +54,9 @@ _REMEDIES: Final = {
     "_forbidden": _ALLOW_MESSAGES,
     "topic_closed": "reopen the topic, or choose an open one with --topic",
     "topic_deleted": "choose another topic with --topic",
-    "thread not found": "check --topic: it is the number after the chat's in a link to the topic",
-    "too many requests": "wait that many seconds, and try again",
-    "message to edit not found": "exempt the bot from other bots that delete messages",
+    "thread not found": "check --topic: use the number after the chat ID in a link to the topic",
+    "too many requests": "wait for the specified time and try again",
+    "message to edit not found": "check whether a moderation bot is deleting its messages",
 }
 """Maps lowercase substrings of Bot API errors to suggested fixes. The first match is used."""
 
@@ -102,7 +104,7 @@ class _ChatCheck:
                 await self._bot.initialize()
             except InvalidToken:
                 raise UnknownTokenError from None
-        self._report.ok(f"Telegram knows the token of @{self._bot.username}")
+        self._report.ok(f"the token is valid for @{self._bot.username}")
         try:
             await self._check(tg_chat_id, topic_id)
         except ChatMigrated as error:
@@ -129,18 +131,18 @@ class _ChatCheck:
         await self._try_board(chat, topic_id)
 
     async def _check_rights(self, chat: ChatFullInfo) -> None:
-        with self._step("read the bot's rights"):
+        with self._step("read the bot's permissions"):
             member = await self._bot.get_chat_member(chat.id, self._bot.id)
         if not is_in_chat(member):
             self._report.problem(f"the bot is not a member; {_ADD_BOT}")
         elif member.status == ChatMember.ADMINISTRATOR:
             self._report.ok("the bot is an admin, so players can tap and type guesses")
         elif not _may_write(chat, member):
-            self._report.problem(f"the bot is a member that may not write; {_ALLOW_MESSAGES}")
+            self._report.problem(f"the bot is a member but cannot send messages; {_ALLOW_MESSAGES}")
         elif delay_s := chat.to_dict().get("slow_mode_delay"):  # avoids a deprecated attribute type
             self._report.problem(
-                f"slow mode lets the bot send only one message every {delay_s} s, so "
-                "answers come late; make the bot an admin"
+                f"slow mode lets the bot send only one message every {delay_s} s, so replies will "
+                "be delayed; make the bot an admin"
             )
         elif self._bot.can_read_all_group_messages:
             self._report.ok("the bot is a member, and players can tap and type guesses")
@@ -164,7 +166,7 @@ class _ChatCheck:
         where = ""
         if chat.is_forum:
             where = f" to topic {topic_id}" if topic_id else " to the General topic"
-        self._report.ok(f"sent a board{where}, without a sound")
+        self._report.ok(f"sent a board{where} with notifications disabled")
         try:
             with self._step("edit the board"):
                 await self._bot.edit_message_text(
@@ -177,7 +179,7 @@ class _ChatCheck:
                 )
             self._report.ok("edited the board")
         finally:
-            with self._step("delete the board, so please delete it by hand"):
+            with self._step("delete the board (please delete it manually)"):
                 await self._bot.delete_message(chat.id, message.message_id)
             self._report.ok("deleted the board")
 
@@ -215,17 +217,17 @@ class _ChatCheck:
             status = response["error_code"]
             description = response["description"]
         except (ValueError, KeyError):
-            return f"no answer from Telegram ({error.message}); {fallback_remedy}"
-        return f'Telegram says "{description}" ({status}); {_find_remedy(status, description)}'
+            return f"no response from Telegram ({error.message}); {fallback_remedy}"
+        return f'Telegram returned "{description}" ({status}); {_find_remedy(status, description)}'
 
 
 def _find_remedy(status: int, description: str) -> str:
     if status >= 500:
-        return "Telegram has a problem of its own, so try again in a few minutes"
+        return "this is a Telegram server error, so try again in a few minutes"
     for fragment, remedy in _REMEDIES.items():
         if fragment in description.lower():
             return remedy
-    return "Codemojex doesn't know this error, so please report it with this output"
+    return "this error is unexpected, so please report it with this output"
 
 
 def _may_write(chat: ChatFullInfo, member: ChatMember) -> bool:

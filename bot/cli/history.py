@@ -14,12 +14,12 @@ _MAX_ROWS: Final = 100
 def history(
     room_id: Annotated[str | None, ROOM_ARGUMENT] = None, *, as_json: AsJson = False
 ) -> None:
-    """Show the last 100 actions of operators, in all rooms or in one room."""
+    """Show the last 100 operator actions, optionally filtered by room."""
     entries = run_on_servers(lambda services: read_history(services, _MAX_ROWS, room_id))
     entries.reverse()
     data = [_serialize_entry(entry) for entry in entries]
     lines = [_format_entry(entry) for entry in entries]
-    print_result(data, lines or ["No operator has changed anything."], as_json=as_json)
+    print_result(data, lines or ["No operator actions recorded."], as_json=as_json)
 
 
 def _serialize_entry(entry: HistoryEntry) -> dict[str, Any]:

@@ -78,7 +78,7 @@ def check_commands(file: Path) -> None:
             match json.loads(line):
                 case [str(verb), str(), *_] if verb in _VERBS:
                     continue
-            raise ValueError(f"line {number} of {file.name} is not a command that a backup writes")
+            raise ValueError(f"line {number} of {file.name} is not a valid backup command")
 
 
 async def load_keys(redis: RedisClient, file: Path) -> None:

@@ -85,8 +85,8 @@ class EmbeddedValkey:
             self._open()
         except OSError as error:
             raise ProgramError(
-                f"the embedded Valkey did not start ({error}); check that the disks of "
-                f"{self.data_dir} and /tmp have free space, and that this user may write there"
+                f"the embedded Valkey did not start ({error}); check that {self.data_dir} and /tmp "
+                "have free space and are writable by this user"
             ) from None
         return self
 
@@ -115,8 +115,8 @@ class EmbeddedValkey:
     def _check_free_space(self) -> None:
         if shutil.disk_usage(self.data_dir).free < _MIN_FREE_BYTES:
             raise ProgramError(
-                f"the disk of {self.data_dir} is full; delete files outside that directory, and "
-                "start again. No accepted guess is lost"
+                f"the disk containing {self.data_dir} is full; free up space outside that "
+                "directory and restart. No accepted guesses were lost"
             )
 
     def _acquire(self, lock: int) -> None:
@@ -130,8 +130,8 @@ class EmbeddedValkey:
                 if time.monotonic() > deadline_s:
                     owner = os.pread(lock, 4_096, 0).decode().partition("\n")[0]
                     raise ProgramError(
-                        f"process {owner} uses the data directory {self.data_dir}; stop it, or "
-                        "name another directory with --data-dir"
+                        f"process {owner} is using the data directory {self.data_dir}; stop it, or "
+                        "choose another directory with --data-dir"
                     ) from None
                 time.sleep(_POLL_S)
             else:
@@ -174,28 +174,30 @@ class EmbeddedValkey:
             ProgramError: If the server has exited, its socket file is missing, or the ping times
                 out. On timeout, the server is killed.
         """
-        advice = "start again. No accepted guess is lost"
+        advice = "restart Codemojex. No accepted guesses were lost"
         if self._process is None or self.pid is None:
             self._check_free_space()
             raise ProgramError(
-                f"the embedded Valkey ended, perhaps for lack of memory; {advice}. If it ends "
-                f"again, {self._read_log_tail()}"
+                f"the embedded Valkey exited, possibly because it ran out of memory; {advice}. If "
+                f"this happens again, {self._read_log_tail()}"
             )
         path = self.url.removeprefix("unix://")
         try:
             _ping(path)
         except FileNotFoundError:
-            raise ProgramError(f"the embedded Valkey lost its socket {path}; {advice}") from None
+            raise ProgramError(
+                f"the embedded Valkey socket {path} no longer exists; {advice}"
+            ) from None
         except TimeoutError:
             self._process.kill()
             raise ProgramError(
-                f"the embedded Valkey did not answer for {_FROZEN_S:.0f} s; {advice}"
+                f"the embedded Valkey did not respond for {_FROZEN_S:.0f} s; {advice}"
             ) from None
 
     def _read_log_tail(self) -> str:
         """Return the path and the last lines of the server's log, for an error message."""
         lines = self._log.read_text(errors="replace").splitlines()[-5:]
-        return f"its log {self._log} ends: {' | '.join(lines) or '(empty)'}"
+        return f"see the log {self._log}, which ends with: {' | '.join(lines) or '(empty)'}"
 
 
 def _ping(path: str) -> None:
@@ -265,8 +267,8 @@ def make_data_dir(path: Path) -> None:
         (path / "lock").touch()
     except OSError as error:
         raise ProgramError(
-            f"cannot write the data directory {path}: {error.strerror}; make it writable, or name "
-            "another in CODEMOJEX_DATA_DIR"
+            f"cannot write to the data directory {path}: {error.strerror}; make it writable, or "
+            "set CODEMOJEX_DATA_DIR to another directory"
         ) from None
 
 
@@ -286,8 +288,8 @@ def choose_server(data_dir: Path) -> Path:
             return _find_server_on_path() or _require_valkey(data_dir)
         if not binary.is_file():
             raise ProgramError(
-                f"{data_dir} was written by {binary}, which is gone; install it again, or name "
-                "its replacement in CODEMOJEX_VALKEY_SERVER"
+                f"{data_dir} was written by {binary}, which no longer exists; reinstall it, or set "
+                "CODEMOJEX_VALKEY_SERVER to a compatible server"
             )
         return binary
     if (data_dir / valkey_files.FOLDER).exists():

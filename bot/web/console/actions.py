@@ -47,10 +47,10 @@ async def find_targets(services: Services, query: ActionQuery) -> list[Target]:
     else:
         counts = await _count_waiting_by_room(services, query)
     if not counts:
-        raise HTTPException(404, "No room matches any more.")
+        raise HTTPException(404, "No matching rooms were found.")
     if len(counts) > MAX_ROOMS:
         raise HTTPException(
-            400, f"An action takes at most {MAX_ROOMS:,} rooms. Choose fewer, or use the terminal."
+            400, f"Bulk actions are limited to {MAX_ROOMS:,} rooms. Select fewer or use the CLI."
         )
     rooms = await directory.read_rooms(services, counts)
     titles = {room.id: room.title for room in rooms.values()}
@@ -105,7 +105,7 @@ async def _find_remaining_rooms(services: Services, form: ActionForm) -> list[Ro
     """
     rooms = await directory.read_rooms(services, form.room_ids)
     if not rooms:
-        raise HTTPException(404, "No room matches any more.")
+        raise HTTPException(404, "The selected rooms no longer exist.")
     return [room_id for room_id in form.room_ids if room_id in rooms]
 
 
@@ -118,5 +118,7 @@ def _read_changes(form: ActionForm) -> Values:
     if form.plan:
         changes["plan"] = None if form.plan == "none" else form.plan
     if not changes:
-        raise HTTPException(400, "All fields are empty. Go back, and fill in a limit or a plan.")
+        raise HTTPException(
+            400, "All fields are empty. Go back and enter a limit or choose a plan."
+        )
     return changes

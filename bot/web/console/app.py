@@ -235,6 +235,6 @@ def _explain(error: Exception) -> HTTPException:
         return HTTPException(400, str(error))
     if not is_bug(error):
         log_outage("console_unavailable", error=describe_error(error))
-        return HTTPException(503, "Redis or the database doesn't answer.")
+        return HTTPException(503, "Redis or the database is not responding.")
     _log.error("console_failed", exc_info=error)
-    return HTTPException(500, "This is a bug. Please report it with the log.")
+    return HTTPException(500, "Internal error. Please report this bug and include the log.")

@@ -94,4 +94,4 @@ def parse(model: type[M], values: Mapping[str, str]) -> M:
         return model.model_validate(dict(values))
     except ValidationError as error:
         name = error.errors()[0]["loc"][0]
-        raise HTTPException(400, f"The value of “{name}” is missing or wrong.") from None
+        raise HTTPException(400, f"The value of “{name}” is missing or invalid.") from None

@@ -62,13 +62,13 @@ async def test_chat_check_sends_edits_and_deletes_a_board_without_affecting_the_
         assert not boards[0].is_deleted
     assert (done.code, done.error) == (0, "")
     assert done.out.splitlines() == [
-        "ok       Telegram knows the token of @codemojex_bot",
+        "ok       the token is valid for @codemojex_bot",
         f'ok       {group.id} is the supergroup "Friday Friends"',
         "ok       the bot is a member, and players can tap and type guesses",
-        "ok       sent a board, without a sound",
+        "ok       sent a board with notifications disabled",
         "ok       edited the board",
         "ok       deleted the board",
-        "note     this doesn't show that the bot runs; for that, run `doctor` without --chat",
+        "note     to check whether the bot is running, run `doctor` without --chat",
     ]
     assert "I hid a code" in sent.text
     assert "%👑" in edited.text
@@ -122,7 +122,7 @@ async def test_slow_mode_is_reported_unless_the_bot_is_an_admin(
     telegram: FakeTelegram, check: Check, group: Chat
 ) -> None:
     group.slow_mode_s = 60
-    assert "every 60 s, so answers come late; make the bot an admin" in await check(group.id)
+    assert "every 60 s, so replies will be delayed; make the bot an admin" in await check(group.id)
     await group.set_status(telegram.bot, "administrator")
     assert "PROBLEM" not in await check(group.id)
 
@@ -140,9 +140,9 @@ async def test_telegram_errors_are_shown_with_a_suggested_fix(
     forum.closed_topic_ids.add(0)
     news = telegram.channel("News", ana)
     no_rights = (
-        "PROBLEM the bot is a member that may not write; allow the bot to send messages in the "
-        'group, or make it an admin\nPROBLEM cannot send a board: Telegram says "Bad Request: not '
-        'enough rights to send text messages to the chat" (400); allow the bot'
+        "PROBLEM the bot is a member but cannot send messages; allow the bot to send messages in "
+        "the group, or make it an admin\nPROBLEM cannot send a board: Telegram returned "
+        '"Bad Request: not enough rights to send text messages to the chat" (400); allow the bot'
     )
     assert '"Bad Request: chat not found" (400); check the ID' in await check(-1)
     assert 'kicked from the supergroup chat" (403); add the bot' in await check(kicked.id)
@@ -161,9 +161,10 @@ async def test_board_is_deleted_after_a_failed_edit_and_the_token_is_never_shown
     page = f"<h1>Access to /bot{telegram.token}/editMessageText is denied</h1>"
     telegram.faults.append(Fault("editMessageText", status=403, body=page.encode()))
     output = await check(group.id)
-    assert "PROBLEM cannot edit the board: no answer from Telegram" in output
+    assert "PROBLEM cannot edit the board: no response from Telegram" in output
     assert telegram.token not in output
     assert not live_boards(group)
 
     telegram.faults.append(Fault("deleteMessage", retry_after_s=7))
-    assert 'by hand: Telegram says "Too Many Requests: retry after 7"' in await check(group.id)
+    output = await check(group.id)
+    assert 'manually): Telegram returned "Too Many Requests: retry after 7"' in output

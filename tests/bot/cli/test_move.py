@@ -243,20 +243,20 @@ async def test_only_an_unfinished_restore_is_overwritten(
     await codemojex("migrate")
     await codemojex("rooms")  # creates Redis keys, but no game data
     assert (await codemojex("restore game.zip")).error == ""
-    assert "DATABASE_URL holds a game" in (await codemojex("restore game.zip")).error
+    assert "DATABASE_URL already contains game data" in (await codemojex("restore game.zip")).error
     other_database = postgres.url(postgres.create_database())
     await redis.delete(redis_keys.INSTALLATION)  # a queued guess also counts as game data
     refused = await codemojex("restore game.zip", DATABASE_URL=other_database)
-    assert "name an empty one in REDIS_URL" in refused.error
+    assert "point REDIS_URL to an empty" in refused.error
     assert await list_tables(other_database) == []
 
     await redis.set(redis_keys.RESTORE, "copying")  # the SQL rows are from another restore
-    assert "DATABASE_URL holds a game" in (await codemojex("restore game.zip")).error
+    assert "DATABASE_URL already contains game data" in (await codemojex("restore game.zip")).error
     with TemporaryDirectory() as folder:
         checksum = archive.unpack(backup, Path(folder)).checksum
     await redis.set(redis_keys.RESTORE, checksum)  # killed right after the commit
     assert "has not finished" in (await codemojex("worker")).error
-    assert "has copied and counted everything already" in (await codemojex("restore game.zip")).out
+    assert "already copied and verified all data" in (await codemojex("restore game.zip")).out
     assert not await redis.exists(redis_keys.RESTORE)
 
 
@@ -306,7 +306,7 @@ async def test_backup_fails_if_queues_are_in_an_external_redis(
     codemojex: Run, backup: Path
 ) -> None:
     shutil.rmtree(backup.parent / HOME / FOLDER)
-    assert "in your own Redis" in (await codemojex("backup other.zip", **EMBEDDED)).error
+    assert "uses an external Redis" in (await codemojex("backup other.zip", **EMBEDDED)).error
 
 
 async def test_startup_on_empty_external_servers_fails_if_embedded_data_exists(

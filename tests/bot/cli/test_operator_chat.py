@@ -49,10 +49,10 @@ async def test_embedded_valkey_exit_raises_an_alert_that_resolves_after_restart(
     with Redis.from_url(str(find_running_valkey(home))) as valkey:
         valkey.shutdown()
     assert (await up).code == 1
-    await chat.wait_for("the embedded Valkey ended")
+    await chat.wait_for("the embedded Valkey exited")
     monkeypatch.setattr("bot.monitoring.notifier.CHECK_S", 0.1)
     async with run_bot(operator_chat=chat.id, data_dir=home):
-        await chat.wait_for("Over: A process stopped")
+        await chat.wait_for("Resolved: A process crashed")
 
 
 async def test_game_runs_although_the_operator_blocked_the_bot(
@@ -79,5 +79,5 @@ async def test_crash_loop_raises_only_one_alert(
     for _ in range(3):
         assert (await run(program_server, tmp_path, environment, "worker")).code == 1
     (alert,) = chat.sent
-    assert "can't start.\nReason: cannot use" in alert.text
+    assert "failed to start.\nReason: cannot use" in alert.text
     assert "hunter2" not in alert.text

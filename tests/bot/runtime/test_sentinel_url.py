@@ -29,7 +29,7 @@ def test_tls_applies_to_all_servers_but_db_number_only_to_primary() -> None:
 )
 def test_malformed_url_is_rejected(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("REDIS_URL", url)
-    with pytest.raises(ProgramError, match=r"write it as redis\+sentinel://") as raised:
+    with pytest.raises(ProgramError, match=r"use the format redis\+sentinel://") as raised:
         load_settings()
     assert "s3cret" not in str(raised.value)
 
@@ -38,8 +38,8 @@ async def test_error_identifies_invalid_part_of_the_url(tmp_path: Path) -> None:
     async with run_sentinels(tmp_path) as servers:
         advice_by_url = {
             "redis+sentinel://127.0.0.1:1/game": "^[^<]*connecting to 127.0.0.1:1",
-            servers.url.replace("/game", "/other"): "compare the name",
-            servers.url.replace("nodes", "wrong"): "write its password",
+            servers.url.replace("/game", "/other"): "compare the service name",
+            servers.url.replace("nodes", "wrong"): "add the password",
             servers.url.partition("?")[0]: "sentinel_password=",
             f"redis+sentinel://127.0.0.1:{min(servers.sentinels)}/game": "sentinel_password=",
             f"redis://:{SENTINEL_PASSWORD}@127.0.0.1:{min(servers.sentinels)}": "to a sentinel",

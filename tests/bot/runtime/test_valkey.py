@@ -103,7 +103,7 @@ async def test_server_exits_on_a_full_disk_and_recovers_once_space_is_freed(
 
 @pytest.mark.parametrize(
     ("accident", "error"),
-    [(signal.SIGKILL, "ended"), (signal.SIGSTOP, "did not answer"), (None, "lost its socket")],
+    [(signal.SIGKILL, "exited"), (signal.SIGSTOP, "did not respond"), (None, "no longer exists")],
 )
 async def test_process_exits_if_server_is_unreachable_and_restarts_without_data_loss(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, accident: signal.Signals | None, error: str
@@ -119,7 +119,7 @@ async def test_process_exits_if_server_is_unreachable_and_restarts_without_data_
             os.kill(server.pid, accident)
         if accident is signal.SIGSTOP:
             monkeypatch.setattr(valkey, "_FROZEN_S", 0.05)
-        with pytest.raises(ProgramError, match=f"{error}.*; start again"):
+        with pytest.raises(ProgramError, match=f"{error}.*; restart"):
             await asyncio.wait_for(watch_server(server, asyncio.Event()), TIMEOUT_S)
     with EmbeddedValkey(tmp_path) as server:
         assert await read_keys(server) == {b"kept"}
@@ -137,7 +137,7 @@ def test_frozen_server_does_not_block_the_exit(
 
 def test_startup_fails_on_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(valkey, "_MIN_FREE_BYTES", sys.maxsize)
-    with pytest.raises(ProgramError, match="is full; delete files outside"):
+    with pytest.raises(ProgramError, match="is full; free up space outside"):
         EmbeddedValkey(tmp_path).__enter__()
 
 
@@ -164,12 +164,12 @@ def test_data_directory_cannot_be_used_by_two_servers(
     assert owner.stdout is not None
     owner.stdout.readline()
     monkeypatch.setattr(valkey, "_LOCK_S", 0.0)
-    with pytest.raises(ProgramError, match=rf"process {owner.pid} uses .*{tmp_path};"):
+    with pytest.raises(ProgramError, match=rf"process {owner.pid} is using .*{tmp_path};"):
         EmbeddedValkey(tmp_path).__enter__()
 
 
 def test_startup_failure_is_reported_in_one_line(tmp_path: Path) -> None:
-    with pytest.raises(ProgramError, match=r"its log .* ends: .*not-a-number"):
+    with pytest.raises(ProgramError, match=r"the log .* ends with: .*not-a-number"):
         EmbeddedValkey(tmp_path, options={"databases": "not-a-number"}).__enter__()
     (tmp_path / "file").touch()
     with pytest.raises(ProgramError, match=r"cannot write .*/file: .*DATA_DIR"):

@@ -100,7 +100,7 @@ async def test_missing_permission_error_lists_required_acl_rules(
 async def test_error_identifies_renamed_redis_command(tmp_path: Path) -> None:
     with (
         EmbeddedValkey(tmp_path, options={"rename-command INFO": "HIDDEN"}) as server,
-        pytest.raises(ProgramError, match=r"REDIS_URL lacks a command.*'INFO'"),
+        pytest.raises(ProgramError, match=r"REDIS_URL does not support a required command.*'INFO'"),
     ):
         await start(server.url)
 
