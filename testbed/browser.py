@@ -47,7 +47,7 @@ class MiniAppPlayer:
 
         Animations are off by default, because drawing them costs more than the rest of a test.
         """
-        options = PHONE | {"timezone_id": "UTC", "reduced_motion": "reduce"} | device
+        options = {**PHONE, "timezone_id": "UTC", "reduced_motion": "reduce", **device}
         context: BrowserContext = await browser.new_context(**options)
         player = cls(await context.new_page())
         await player.page.goto(address)
