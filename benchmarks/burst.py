@@ -21,6 +21,7 @@ from benchmarks.processes import open_installation
 _GROUPS_PER_ACTION: Final = 100
 _PAUSE_INTERVAL_S: Final = 0.5
 _REPLY_TIMEOUT_S: Final = 20
+_BURST_TIMEOUT_S: Final = 300
 _PERCENTILES: Final = {"median": 50, "p95": 95, "max": 100}
 
 
@@ -52,7 +53,7 @@ async def _play(bot: RunningBot, player_count: int) -> list[Figure]:
             *(it.send_command("/start today", BOARD_ICON) for it in chats)
         )
         async with run_in_background([_pause_one_by_one(pausing)]):
-            await wait_for_replies(starts)
+            await wait_for_replies(starts, _BURST_TIMEOUT_S)
     guesses = select_since(began_s, (group.guesses for group in typing))
     presses = select_since(began_s, (group.presses for group in tapping))
     pauses = select_since(began_s, (group.commands for group in pausing))

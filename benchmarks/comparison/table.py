@@ -25,15 +25,17 @@ from benchmarks.players import INTERVAL_S
 from bot.errors import ProgramError
 
 _NOTES: Final = """\
-The simple bot (python-telegram-bot) commits and replies to every guess separately.
+The simple bot (python-telegram-bot) handles updates concurrently and replies to every guess.
 The optimized bot (aiogram) serializes and merges the replies in each chat, and batches its writes.
 Both implement only part of the game. The table compares designs, not libraries.
 Setup: one process per bot, long polling, SQLite, and a Bot API round trip of {round_trip_ms} ms.
+All bots use aiohttp, uvloop and the same GC settings. Telegram's rate limits are not enforced.
 CPU time: updates arrive {plan.wave_size} at a time (heavy load) or one at a time (light load).
 Latency: measured in {plan.quiet_groups} groups that each type a guess every {interval_s} s.
 Flood: one room for {flood_s:g} s. Stored guesses are counted {plan.grace_s:g} s after it ends.
+If a flood is too fast for polling, Codemojex drops the excess, whereas the other bots fall behind.
 Crash: SIGKILL at the worst moment, just after the bot acknowledges {plan.quiet_groups} guesses.
-The bot is restarted immediately, and Valkey keeps running.
+The bot is restarted immediately, and Valkey keeps running as an external server.
 See docs/scaling.md for the method and its limitations."""
 _MINUTES_PER_BOT: Final = 3
 

@@ -6,7 +6,9 @@ Rounds never end, and there are no marks, pauses, bans, translations or retries.
 """
 
 import asyncio
+import gc
 import random
+import sys
 import time
 from collections import defaultdict, deque
 from dataclasses import dataclass, field
@@ -30,6 +32,13 @@ PRAGMA synchronous = FULL;
 CREATE TABLE IF NOT EXISTS rounds (tg_chat_id INTEGER PRIMARY KEY, secret, board_id);
 CREATE TABLE IF NOT EXISTS guesses (id INTEGER PRIMARY KEY, tg_chat_id, name, emoji, percent);
 """
+
+
+def tune_interpreter() -> None:
+    """Use the same GC and GIL settings as Codemojex (see ``bot.runtime.lifecycle``)."""
+    gc.freeze()
+    gc.set_threshold(20_000)
+    sys.setswitchinterval(0.000_2)
 
 
 class Client(Protocol):
@@ -60,7 +69,7 @@ class _Round:
 
 
 class SimpleGame:
-    """Handles updates concurrently, with one commit and one reply per guess."""
+    """Handles updates concurrently, and replies to every guess after committing it."""
 
     def __init__(self, client: Client, database: aiosqlite.Connection) -> None:
         self._client = client

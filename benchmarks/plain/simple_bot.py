@@ -14,7 +14,7 @@ from telegram.error import BadRequest
 from telegram.ext import Application, CallbackQueryHandler, CommandHandler, MessageHandler, filters
 from telegram.request import BaseRequest, RequestData
 
-from benchmarks.plain.game import DATABASE, KEYBOARD, SimpleGame
+from benchmarks.plain.game import DATABASE, KEYBOARD, SimpleGame, tune_interpreter
 
 _CONNECTIONS: Final = 300
 
@@ -117,4 +117,5 @@ def _main() -> None:
 
 
 if __name__ == "__main__":
+    tune_interpreter()
     _main()
