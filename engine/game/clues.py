@@ -7,7 +7,10 @@ from typing import Final
 from engine.game.rules import FULL_PLACE, STEP, Mark, count_points, is_probe, mark_places
 
 MISSES_FOR_MARKS: Final = 3
-"""The number of consecutive guesses without improvement before the best guess gets hints."""
+"""The number of consecutive guesses without improvement before the best guess gets hints.
+
+Duplicate guesses and guesses with a repeated emoji don't count.
+"""
 
 EmojiIds = tuple[str, ...]
 

@@ -191,8 +191,8 @@ class Chat:
 
     Attributes:
         members: by account ID, including the bot. Senders join automatically.
-        topics: the forum's topics. Remove an entry to delete the topic.
-        closed_topics: topics where only admins can post; 0 is General.
+        topic_ids: the forum's topics. Remove an entry to delete the topic.
+        closed_topic_ids: topics where only admins can post; 0 is General.
         lets_members_write: whether members who are not admins can post.
         slow_mode_s: the minimum time between the bot's messages, unless it is an admin.
         messages: by message ID.
