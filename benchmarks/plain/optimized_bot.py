@@ -51,6 +51,18 @@ class _Client:
         await self._bot.answer_callback_query(query_id, text)
 
 
+def _parse_response(content: str) -> object:
+    """Drop the keyboards that Telegram echoes back, to skip validating them. Codemojex does too."""
+    response = from_json(content)
+    match response.get("result"):
+        case dict(message):
+            message.pop("reply_markup", None)
+        case list(updates):
+            for update in updates:
+                update.get("callback_query", {}).get("message", {}).pop("reply_markup", None)
+    return response
+
+
 def _build_row(labels: list[str]) -> list[InlineKeyboardButton]:
     return [InlineKeyboardButton(text=label, callback_data=label) for label in labels]
 
@@ -79,7 +91,7 @@ async def _handle_press(query: CallbackQuery, game: OptimizedGame) -> None:
 
 async def _main() -> None:
     api = TelegramAPIServer.from_base(os.environ["CODEMOJEX_TELEGRAM_API"])
-    session = AiohttpSession(api=api, limit=_CONNECTIONS, json_loads=from_json)
+    session = AiohttpSession(api=api, limit=_CONNECTIONS, json_loads=_parse_response)
     bot = Bot(os.environ["TELEGRAM_TOKEN"], session)
     async with aiosqlite.connect(DATABASE) as database:
         game = OptimizedGame(_Client(bot), database)
