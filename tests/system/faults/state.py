@@ -11,7 +11,7 @@ from testbed.fake_telegram.chats import Chat, Press
 from testbed.rounds import live_boards
 from tests.system.faults.stage import Stage
 
-_VARYING_COLUMN: Final = re.compile(r".*(_ms|seq|_hash|thread)|source")
+_VARYING_COLUMN: Final = re.compile(r".*(_ms|seq|_hash|thread_id)|request_id")
 _SCRATCH_KEYS: Final = (b":wake", b":held", b":tried")
 """Keys to ignore: worker wake-ups, possibly expired holds, and the Redis write check."""
 _OWN_ANSWER: Final = re.compile(r"<.*> saw .*, best so far'")
