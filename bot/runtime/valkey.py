@@ -12,7 +12,7 @@ import tempfile
 import time
 from collections.abc import Mapping
 from pathlib import Path
-from typing import IO, Final, Self
+from typing import IO, Final, NoReturn, Self
 
 from redis import BusyLoadingError, Redis, RedisError
 from redis.backoff import NoBackoff
@@ -32,9 +32,11 @@ _MIN_MAJOR_VERSION: Final = 7  # Redis 7 added Lua script flags
 _GUARD: Final = Path(__file__).with_name("valkey_guard.py")
 _LOCK_S: Final = 2.0
 _START_S: Final = 20.0
+_EXIT_S: Final = 5.0  # how long a stopping server may take to exit after removing its socket
 _FROZEN_S: Final = 30.0  # an SD card can stall a write for many seconds
 _POLL_S: Final = 0.005
 _MIN_FREE_BYTES: Final = 1_000_000
+_RESTART_ADVICE: Final = "restart Codemojex. No accepted guesses were lost"
 
 
 class EmbeddedValkey:
@@ -174,25 +176,31 @@ class EmbeddedValkey:
             ProgramError: If the server has exited, its socket file is missing, or the ping times
                 out. On timeout, the server is killed.
         """
-        advice = "restart Codemojex. No accepted guesses were lost"
         if self._process is None or self.pid is None:
-            self._check_free_space()
-            raise ProgramError(
-                f"the embedded Valkey exited, possibly because it ran out of memory; {advice}. If "
-                f"this happens again, {self._read_log_tail()}"
-            )
+            self._raise_exit_error()
         path = self.url.removeprefix("unix://")
         try:
             _ping(path)
         except FileNotFoundError:
+            # Valkey removes its socket just before it exits. The socket was only deleted by
+            # something else, such as a /tmp cleaner, if the server keeps running.
+            if _wait_for_exit(self._process, _EXIT_S):
+                self._raise_exit_error()
             raise ProgramError(
-                f"the embedded Valkey socket {path} no longer exists; {advice}"
+                f"the embedded Valkey socket {path} no longer exists; {_RESTART_ADVICE}"
             ) from None
         except TimeoutError:
             self._process.kill()
             raise ProgramError(
-                f"the embedded Valkey did not respond for {_FROZEN_S:.0f} s; {advice}"
+                f"the embedded Valkey did not respond for {_FROZEN_S:.0f} s; {_RESTART_ADVICE}"
             ) from None
+
+    def _raise_exit_error(self) -> NoReturn:
+        self._check_free_space()
+        raise ProgramError(
+            f"the embedded Valkey exited, possibly because it ran out of memory; {_RESTART_ADVICE}."
+            f" If this happens again, {self._read_log_tail()}"
+        )
 
     def _read_log_tail(self) -> str:
         """Return the path and the last lines of the server's log, for an error message."""
@@ -212,10 +220,17 @@ def _ping(path: str) -> None:
 
 def _stop(process: subprocess.Popen[bytes]) -> None:
     process.terminate()
-    try:
-        process.wait(_FROZEN_S)
-    except subprocess.TimeoutExpired:
+    if not _wait_for_exit(process, _FROZEN_S):
         process.kill()
+
+
+def _wait_for_exit(process: subprocess.Popen[bytes], timeout_s: float) -> bool:
+    """Return whether the process exits within the timeout."""
+    try:
+        process.wait(timeout_s)
+    except subprocess.TimeoutExpired:
+        return False
+    return True
 
 
 def end_with_this_process(*command: str) -> list[str]:

@@ -114,6 +114,7 @@ async def test_process_exits_if_server_is_unreachable_and_restarts_without_data_
         server.check_reachable()
         assert server.pid is not None
         if accident is None:
+            monkeypatch.setattr(valkey, "_EXIT_S", 0.05)
             await asyncio.to_thread(os.unlink, server.url.removeprefix("unix://"))
         else:
             os.kill(server.pid, accident)
@@ -123,6 +124,21 @@ async def test_process_exits_if_server_is_unreachable_and_restarts_without_data_
             await asyncio.wait_for(watch_server(server, asyncio.Event()), TIMEOUT_S)
     with EmbeddedValkey(tmp_path) as server:
         assert await read_keys(server) == {b"kept"}
+
+
+async def test_exit_is_reported_when_a_stopping_server_has_already_removed_its_socket(
+    tmp_path: Path,
+) -> None:
+    binary = tmp_path / "server"  # widens the gap between removing the socket and exiting
+    binary.write_text(f"#!/bin/sh\n'{provide_server()}' \"$@\"\nexec sleep 0.5\n")
+    binary.chmod(0o700)
+    with EmbeddedValkey(tmp_path / "data", binary=binary) as server:
+        async with AsyncRedis.from_url(server.url) as client:
+            await client.shutdown()
+        socket_file = Path(server.url.removeprefix("unix://"))
+        await wait_until(lambda: not socket_file.exists(), "the socket is removed")
+        with pytest.raises(ProgramError, match="Valkey exited"):
+            server.check_reachable()
 
 
 def test_frozen_server_does_not_block_the_exit(
