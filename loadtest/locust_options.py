@@ -60,7 +60,8 @@ def find_replaced_option(arguments: Sequence[str]) -> str | None:
     Locust also reads options from ``LOCUST_*`` environment variables, so those are checked too.
     """
     for option in _list_options(arguments):
-        if equivalent := _EQUIVALENTS.get(_LONG_FORMS.get(option, option)):
+        name = _LONG_FORMS.get(option, option)
+        if equivalent := _EQUIVALENTS.get(name):
             return f"the Locust option {option} is not supported; use {equivalent} instead"
     for option, equivalent in _EQUIVALENTS.items():
         variable = "LOCUST_" + option.removeprefix("--").replace("-", "_").upper()
