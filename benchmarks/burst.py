@@ -14,7 +14,14 @@ import uvloop
 from benchmarks.comparison.bots import Bot, RunningBot, list_versions, run_bot
 from benchmarks.crowd import run_in_background
 from benchmarks.figure import Figure
-from benchmarks.latency import Request, compute_percentile, select_since, wait_for_replies
+from benchmarks.latency import (
+    OVERLOADED,
+    Request,
+    compute_percentile,
+    detect_overload,
+    select_since,
+    wait_for_replies,
+)
 from benchmarks.players import BOARD_ICON, INTERVAL_S, Group, TimedChat, repeat_steadily
 from benchmarks.processes import open_installation
 
@@ -53,7 +60,9 @@ async def _play(bot: RunningBot, player_count: int) -> list[Figure]:
             *(it.send_command("/start today", BOARD_ICON) for it in chats)
         )
         async with run_in_background([_pause_one_by_one(pausing)]):
-            await wait_for_replies(starts, _BURST_TIMEOUT_S)
+            is_overloaded = await detect_overload(wait_for_replies(starts, _BURST_TIMEOUT_S))
+    if is_overloaded:
+        print(f"The latencies below are too high, because {OVERLOADED}.")
     guesses = select_since(began_s, (group.guesses for group in typing))
     presses = select_since(began_s, (group.presses for group in tapping))
     pauses = select_since(began_s, (group.commands for group in pausing))

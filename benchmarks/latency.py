@@ -3,7 +3,7 @@
 import asyncio
 import math
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Coroutine, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from statistics import fmean
@@ -68,8 +68,8 @@ async def wait_for_replies(requests: Iterable[Request], timeout_s: float | None 
                 await request.replied.wait()
 
 
-async def detect_overload(duration_s: float) -> bool:
-    """Monitor the load generator for ``duration_s``, and return whether it was overloaded.
+async def detect_overload(measuring: Coroutine[None, None, object]) -> bool:
+    """Run a measurement, and return whether the load generator was overloaded during it.
 
     This process simulates both the players and Telegram. If it saturates a core or its event loop
     lags, the measured latencies are too high.
@@ -77,9 +77,11 @@ async def detect_overload(duration_s: float) -> bool:
     began_s = time.monotonic()
     began_cpu_s = time.process_time()
     lags_s = []
-    while time.monotonic() < began_s + duration_s:
-        due_s = time.monotonic() + _TICK_S
-        await asyncio.sleep(_TICK_S)
-        lags_s.append(time.monotonic() - due_s)
+    async with asyncio.TaskGroup() as tasks:
+        measurement = tasks.create_task(measuring)
+        while not measurement.done():
+            due_s = time.monotonic() + _TICK_S
+            await asyncio.sleep(_TICK_S)
+            lags_s.append(time.monotonic() - due_s)
     cpu_share = (time.process_time() - began_cpu_s) / (time.monotonic() - began_s)
     return cpu_share > _MAX_CPU_SHARE or fmean(lags_s) > _MAX_MEAN_LAG_S

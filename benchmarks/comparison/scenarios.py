@@ -77,9 +77,8 @@ async def _measure_p95(groups: Sequence[Group], plan: Plan) -> str:
     rotation = cycle(groups)
     measured_from_s = time.monotonic() + plan.latency_warm_up_s
     duration_s = plan.latency_warm_up_s + plan.latency_measure_s
-    is_overloaded, _ = await asyncio.gather(
-        detect_overload(duration_s),
-        offer(lambda: next(rotation).type_guess(), len(groups) / INTERVAL_S, duration_s),
+    is_overloaded = await detect_overload(
+        offer(lambda: next(rotation).type_guess(), len(groups) / INTERVAL_S, duration_s)
     )
     guesses = select_since(measured_from_s, (group.guesses for group in groups))
     await wait_for_replies(guesses, plan.grace_s)
