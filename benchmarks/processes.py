@@ -54,8 +54,10 @@ async def run_strictly(python: str) -> AsyncIterator[tuple[FakeTelegram, Databas
     """Run ``codemojex up`` on SQLite. Fail if it exceeds a documented rate limit."""
     async with FakeTelegram() as telegram, run_up(python, "SQLite", telegram) as installation:
         database = Database(installation.database_url)
-        yield telegram, database
-        await database.close()
+        try:
+            yield telegram, database
+        finally:
+            await database.close()
     telegram.assert_clean()
 
 

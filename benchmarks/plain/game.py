@@ -6,9 +6,7 @@ Rounds never end, and there are no marks, pauses, bans, translations or retries.
 """
 
 import asyncio
-import gc
 import random
-import sys
 import time
 from collections import defaultdict, deque
 from dataclasses import dataclass, field
@@ -32,13 +30,6 @@ PRAGMA synchronous = FULL;
 CREATE TABLE IF NOT EXISTS rounds (tg_chat_id INTEGER PRIMARY KEY, secret, board_id);
 CREATE TABLE IF NOT EXISTS guesses (id INTEGER PRIMARY KEY, tg_chat_id, name, emoji, percent);
 """
-
-
-def tune_interpreter() -> None:
-    """Use the same GC and GIL settings as Codemojex (see ``bot.runtime.lifecycle``)."""
-    gc.freeze()
-    gc.set_threshold(20_000)
-    sys.setswitchinterval(0.000_2)
 
 
 class Client(Protocol):
@@ -133,7 +124,8 @@ class SimpleGame:
         sent_id = await self._client.send_board(round_.tg_chat_id, html)
         # Other handlers may have replaced the board during that call. Compare the IDs only now,
         # or they would all delete the same old board and leave their new ones in the chat.
-        old_id, round_.board_id = sorted([round_.board_id, sent_id])
+        old_id = min(round_.board_id, sent_id)
+        round_.board_id = max(round_.board_id, sent_id)
         update = "UPDATE rounds SET board_id = ? WHERE tg_chat_id = ?"
         await self._write(update, round_.board_id, round_.tg_chat_id)
         if old_id:

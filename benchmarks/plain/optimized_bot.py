@@ -14,7 +14,8 @@ from aiogram.filters import Command
 from aiogram.types import CallbackQuery, InlineKeyboardButton, InlineKeyboardMarkup, Message
 from pydantic_core import from_json
 
-from benchmarks.plain.game import DATABASE, KEYBOARD, OptimizedGame, tune_interpreter
+from benchmarks.plain.game import DATABASE, KEYBOARD, OptimizedGame
+from bot.runtime.lifecycle import tune_interpreter
 
 _CONNECTIONS: Final = 300
 """The default pool size of 100 limits throughput on fast cores, and 1,000 was no faster."""

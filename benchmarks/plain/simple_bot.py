@@ -14,7 +14,8 @@ from telegram.error import BadRequest
 from telegram.ext import Application, CallbackQueryHandler, CommandHandler, MessageHandler, filters
 from telegram.request import BaseRequest, RequestData
 
-from benchmarks.plain.game import DATABASE, KEYBOARD, SimpleGame, tune_interpreter
+from benchmarks.plain.game import DATABASE, KEYBOARD, SimpleGame
+from bot.runtime.lifecycle import tune_interpreter
 
 _CONNECTIONS: Final = 300
 

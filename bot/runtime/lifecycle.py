@@ -45,6 +45,13 @@ def run_until_signal(main: Callable[[asyncio.Event], Coroutine[Any, Any, T]]) ->
             asyncio.get_running_loop().add_signal_handler(number, handle, number)
         return await main(stop)
 
+    tune_interpreter()
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        return runner.run(with_signals())
+
+
+def tune_interpreter() -> None:
+    """Configure garbage collection and the GIL. Call this after importing the application."""
     # Exclude imported modules from garbage collection. Under load, rescanning them took a seventh
     # of the run time and caused pauses of up to 250 ms.
     gc.freeze()
@@ -52,5 +59,3 @@ def run_until_signal(main: Callable[[asyncio.Event], Coroutine[Any, Any, T]]) ->
     # Shorten the GIL switch interval. The SQLite thread acquires the GIL several times per commit,
     # and by default would wait 5 ms each time.
     sys.setswitchinterval(0.000_2)
-    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        return runner.run(with_signals())
