@@ -26,7 +26,7 @@ from benchmarks.processes import find_pids, open_installation, pin_to_one_core, 
 from engine.ids import MESSAGE
 from engine.lanes import Lanes
 from engine.store.database import Database
-from engine.store.tables import guesses, outbox
+from engine.store.tables import guesses, outbox_messages
 from testbed.fake_telegram import Chat, FakeTelegram
 from testbed.installation import Installation, choose_webhook_settings, find_baseline_python
 from testbed.player import Player, open_rounds
@@ -158,7 +158,7 @@ class _Version:
         for player in players:
             await _wait_for_reply(player.chat, guess(player))
         self._guesses += len(players)
-        await wait_for_rows(self._database, outbox, 0)
+        await wait_for_rows(self._database, outbox_messages, 0)
 
     async def _guess_together(self, players: Sequence[Player], guess: Action) -> None:
         """Send guesses with delivery paused, because a slower version would merge fewer replies."""
@@ -168,7 +168,7 @@ class _Version:
         self._guesses += len(players)
         await wait_for_rows(self._database, guesses, self._guesses)
         await messages.resume_queue()
-        await wait_for_rows(self._database, outbox, 0)
+        await wait_for_rows(self._database, outbox_messages, 0)
 
     @asynccontextmanager
     async def _measure_cpu(self, name: str) -> AsyncIterator[None]:

@@ -19,7 +19,7 @@ from benchmarks.processes import PROCESSES, find_pids, open_installation, read_r
 from bot.runtime.startup import open_services
 from bot.settings import load_settings
 from engine.service.core.context import Services
-from engine.store.tables import guesses, outbox
+from engine.store.tables import guesses, outbox_messages
 from testbed.fake_telegram import FakeTelegram
 from testbed.installation import Installation, choose_webhook_settings
 from testbed.player import Player, open_rounds
@@ -124,7 +124,7 @@ class _Run:
 
     async def _wait_until_idle(self) -> None:
         await wait_for_rows(self._database, guesses, self._guesses)
-        await wait_for_rows(self._database, outbox, 0)
+        await wait_for_rows(self._database, outbox_messages, 0)
 
     def _add_figure(self, what: str, value: float, unit: str) -> None:
         self.figures.append(Figure(f"{self._title}: {what}", value, unit))

@@ -20,7 +20,7 @@ from engine.service.workers.delivery import DeliveryResult, Sent
 from engine.service.workers.scoring import score_guesses
 from engine.store import rooms, rounds
 from engine.store.outbox import find_delivery
-from engine.store.tables import outbox
+from engine.store.tables import outbox_messages
 
 M = TypeVar("M")
 
@@ -148,7 +148,13 @@ async def unsent(services: Services) -> list[OutgoingMessage]:
     """Return the unsent messages in the outbox."""
     async with services.database.reading() as sql:
         ids = (
-            (await sql.execute(select(outbox.c.id).order_by(outbox.c.created_ms, outbox.c.id)))
+            (
+                await sql.execute(
+                    select(outbox_messages.c.id).order_by(
+                        outbox_messages.c.created_ms, outbox_messages.c.id
+                    )
+                )
+            )
             .scalars()
             .all()
         )

@@ -1,6 +1,10 @@
 """Give ID columns conventional names, and rename the matching keys in outbox messages.
 
 No table is copied. Version 0.12.0 cannot use the new schema, so its processes must stop first.
+
+The ``outbox`` table is renamed to protect against a 0.12.0 process that was left running. After a
+job fails, that version checks the database by writing to ``outbox``. If the check fails too, it
+assumes an outage and returns the job to the queue, instead of dead-lettering or dropping it.
 """
 
 import re
@@ -24,7 +28,7 @@ _OLD_COLUMNS = {
     "history": ["verb", "player"],
     "installation": ["bot_ref"],
     "leaderboards": ["player", "chat"],
-    "outbox": ["chat", "thread", "reply_to"],
+    "outbox_messages": ["chat", "thread", "reply_to"],
     "players": ["account_ref"],
     "rooms": ["chat", "thread", "paused_by", "board_message", "board_round", "commented_post"],
     "rounds": ["room", "paused_ms", "opened_by", "over_ms", "winner"],
@@ -54,8 +58,12 @@ _IRREGULAR_NAMES = {
     "source": "request_id",
     "verb": "action_type",
 }
-_MULTI_COLUMN_NAMES = {
+_IRREGULAR_INDEXES_AND_CONSTRAINTS = {
+    "fk_outbox_chat": "fk_outbox_messages_chat_id",
     "ix_guesses_round_seq": "ix_guesses_round_id_seq",
+    "ix_outbox_capped": "ix_outbox_messages_capped",
+    "ix_outbox_chat": "ix_outbox_messages_chat_id",
+    "pk_outbox": "pk_outbox_messages",
     "uq_rooms_chat_thread": "uq_rooms_chat_id_thread_id",
     "uq_rounds_room_day": "uq_rounds_room_id_day",
     "uq_rounds_room_number": "uq_rounds_room_id_number",
@@ -63,6 +71,7 @@ _MULTI_COLUMN_NAMES = {
 
 
 def upgrade() -> None:
+    op.rename_table("outbox", "outbox_messages")
     for table, columns in _OLD_COLUMNS.items():
         names = _map_index_and_constraint_names(table, columns)
         if op.get_bind().dialect.name == "postgresql":
@@ -81,7 +90,7 @@ def _new_name(old: str) -> str:
 
 def _map_index_and_constraint_names(table: str, columns: list[str]) -> dict[str, str]:
     """Map every name that may have been derived from these columns to its new name."""
-    names = dict(_MULTI_COLUMN_NAMES)
+    names = dict(_IRREGULAR_INDEXES_AND_CONSTRAINTS)
     for prefix in ("ix", "uq", "fk"):
         for column in columns:
             names[f"{prefix}_{table}_{column}"] = f"{prefix}_{table}_{_new_name(column)}"
@@ -106,7 +115,8 @@ def _rename_sqlite_indexes(table: str, names: dict[str, str]) -> None:
     for name, definition in op.get_bind().exec_driver_sql(query, (table,)).all():
         if name in names:
             op.drop_index(name)
-            op.execute(definition.replace(name, names[name]))
+            unquoted = definition.replace(f'"{table}"', table)  # renaming a table adds quotes
+            op.execute(unquoted.replace(name, names[name]))
 
 
 def _rename_sqlite_constraints(table: str, names: dict[str, str]) -> None:
@@ -130,7 +140,7 @@ def _rename_sqlite_constraints(table: str, names: dict[str, str]) -> None:
 
 def _rename_message_keys() -> None:
     """Rename JSON keys at any depth. Values cannot match, because their quotes are escaped."""
-    outbox = sa.table("outbox", sa.column("body", sa.Text))
+    outbox = sa.table("outbox_messages", sa.column("body", sa.Text))
     body: sa.ColumnElement[str] = outbox.c.body
     for key in _OLD_MESSAGE_KEYS:
         body = sa.func.replace(body, f'"{key}":', f'"{_new_name(key)}":')

@@ -6,6 +6,7 @@ import pytest
 from alembic.autogenerate import compare_metadata
 from alembic.runtime.migration import MigrationContext
 from sqlalchemy import Connection, text
+from sqlalchemy.exc import DBAPIError
 
 from engine.store.database import Database
 from engine.store.tables import metadata
@@ -60,6 +61,17 @@ async def test_migrated_indexes_and_constraints_match_a_new_schema(database_url:
         await sql.run_sync(metadata.drop_all)
         await sql.run_sync(metadata.create_all)
         assert migrated == await sql.run_sync(describe)
+    await database.close()
+
+
+async def test_forgotten_0_12_process_sees_the_new_schema_as_an_outage(database_url: str) -> None:
+    """If its health check passed, it would dead-letter guesses instead of releasing them."""
+    old_health_check = text("DELETE FROM outbox WHERE false")
+    database = Database(database_url)
+    await upgrade(database)
+    with pytest.raises(DBAPIError, match=r"no such table|does not exist"):
+        async with open_transaction(database) as sql:
+            await sql.execute(old_health_check)
     await database.close()
 
 

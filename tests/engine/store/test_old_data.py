@@ -117,7 +117,7 @@ async def test_migration_preserves_best_guess_and_clues_of_open_round(
         ruled_out = frozenset({"0400", "0500", "0700"})
         assert (await Room(services).round()).clues == Clues(best, 1, (), ruled_out)
         async with services.database.reading() as sql:
-            body = (await sql.execute(text("SELECT body FROM outbox"))).scalar_one()
+            body = (await sql.execute(text("SELECT body FROM outbox_messages"))).scalar_one()
         assert "board_update" in body
 
 

@@ -131,8 +131,8 @@ class Stage:
             return "an update at Telegram"
         if queues := self.servers.redis.keys("emq:*}:jobs"):
             return queues
-        tables = await self.read_tables("outbox")
-        return tables["outbox"]
+        tables = await self.read_tables("outbox_messages")
+        return tables["outbox_messages"]
 
 
 async def _delete_rows(database: Database) -> None:

@@ -33,7 +33,7 @@ from engine.service.core.metrics import RoomLoad
 from engine.service.workers.delivery import DeliveryWorker
 from engine.store.database import Database
 from engine.store.privacy import NO_NAME
-from engine.store.tables import outbox
+from engine.store.tables import outbox_messages
 from migrations.run import _config, open_transaction
 from testbed.fake_telegram import FakeTelegram
 from testbed.room import ANA, Room, SilentMessenger, score_all, unsent
@@ -79,9 +79,11 @@ async def upgraded(redis: Any, redis_url: str, database_url: str) -> AsyncIterat
 async def test_unsent_messages_from_previous_release_are_readable(
     upgraded: Services, no_post: str
 ) -> None:
-    body = sa.func.replace(outbox.c.body, '"channel_post_id":null', f'"channel_post_id":{no_post}')
+    body = sa.func.replace(
+        outbox_messages.c.body, '"channel_post_id":null', f'"channel_post_id":{no_post}'
+    )
     async with upgraded.database.transaction() as sql:
-        await sql.execute(sa.update(outbox).values(body=body))
+        await sql.execute(sa.update(outbox_messages).values(body=body))
     written = {row["id"]: json.loads(row["body"])["kind"] for row in _SAMPLES["rows"]["outbox"]}
     assert {message.id: message.content.kind for message in await unsent(upgraded)} == written
     assert await upgraded.messages.count_jobs() == len(written)
@@ -126,7 +128,7 @@ async def test_deleteme_removes_the_name_from_old_outbox_rows(upgraded: Services
     await press_delete(room, ANA)
     await finish_deletions(upgraded)
     async with upgraded.database.reading() as sql:
-        bodies = "".join((await sql.execute(sa.select(outbox.c.body))).scalars())
+        bodies = "".join((await sql.execute(sa.select(outbox_messages.c.body))).scalars())
     assert '"Ana"' not in bodies
     assert '"Ben"' in bodies
     assert (await room.messages(RoundOver))[0].winner == NO_NAME
