@@ -24,7 +24,13 @@ async def test_simple_bot_leaves_one_board_after_concurrent_guesses() -> None:
     async with run_bot(SIMPLE_BOT) as bot:
         (group,) = await bot.watch(bot.open_groups(1))
         await asyncio.gather(*(group.type_guess() for _ in range(_GUESSES)))
-        await group.chat.wait_for("%", times=_GUESSES)
+
+        def count_replies() -> int:
+            """Include the edits that failed because another handler had just deleted the board."""
+            shown = sum("%" in sent.text for sent in group.chat.sent)
+            return shown + bot.telegram.calls["editMessageText", 400]
+
+        await wait_until(lambda: count_replies() >= _GUESSES, "every guess is handled")
         await wait_until(lambda: len(live_boards(group.chat)) == 1, "only one board is left")
         assert live_boards(group.chat)[0].id == max(group.chat.messages)
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from bot.runtime.valkey import find_running_valkey
 from testbed.fake_telegram import FakeTelegram
 from testbed.rounds import list_keys
 from testbed.waiting import wait_until
@@ -76,6 +77,7 @@ async def test_killed_process_resumes_without_lost_or_duplicate_guesses(
                 await chat.send(player, key * 4)  # it is scored, but can't win
         await chat.wait_for("Player")
         up.kill()
+    await wait_until(lambda: find_running_valkey(tmp_path / HOME) is None, "Valkey has exited")
     async with run_up(telegram, tmp_path):
         await wait_until(lambda: not telegram.updates, "the bot has taken all guesses")
         await chat.send(chat.owner, "/endgame")
