@@ -146,18 +146,10 @@ async def score_all(services: Services) -> int:
 
 async def unsent(services: Services) -> list[OutgoingMessage]:
     """Return the unsent messages in the outbox."""
+    columns = outbox_messages.c
+    query = select(columns.id).order_by(columns.created_ms, columns.id)
     async with services.database.reading() as sql:
-        ids = (
-            (
-                await sql.execute(
-                    select(outbox_messages.c.id).order_by(
-                        outbox_messages.c.created_ms, outbox_messages.c.id
-                    )
-                )
-            )
-            .scalars()
-            .all()
-        )
+        ids = (await sql.execute(query)).scalars().all()
     delivery = await find_delivery(services.database, ids)
     return delivery.unsent if delivery else []
 
