@@ -84,7 +84,8 @@ async def test_unsent_messages_from_previous_release_are_readable(
     )
     async with upgraded.database.transaction() as sql:
         await sql.execute(sa.update(outbox_messages).values(body=body))
-    written = {row["id"]: json.loads(row["body"])["kind"] for row in _SAMPLES["rows"]["outbox"]}
+    rows = _SAMPLES["rows"]["outbox_messages"]
+    written = {row["id"]: json.loads(row["body"])["kind"] for row in rows}
     assert {message.id: message.content.kind for message in await unsent(upgraded)} == written
     assert await upgraded.messages.count_jobs() == len(written)
     room = Room(upgraded, PAUSED_TG_CHAT_ID)
