@@ -29,7 +29,6 @@ from testbed.servers.postgres import read_last_line
 
 ROUND_TRIP_MS: Final = 100
 _MAX_SILENCE_S: Final = 60
-"""After a crash, Codemojex needs time to start, and up to 12 s for its polling lock to expire."""
 _REPLY_METHODS: Final = ("sendMessage", "editMessageText", "answerCallbackQuery")
 
 _T = TypeVar("_T")

@@ -36,6 +36,11 @@ class UpdateQueue:
     def __len__(self) -> int:
         return len(self._updates)
 
+    @property
+    def is_polled(self) -> bool:
+        """Whether a long poll is waiting for updates."""
+        return self._waiting_poll is not None and not self._waiting_poll.done()
+
     def allow(self, kinds: Iterable[str]) -> None:
         """Offer only these kinds of updates. An empty list means the default kinds."""
         self._kinds = frozenset(kinds)

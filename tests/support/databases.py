@@ -1,6 +1,10 @@
 """Chooses and migrates the database of a test."""
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
 import pytest
+from sqlalchemy import text
 
 from engine.store.database import Database
 from migrations.run import upgrade
@@ -13,3 +17,11 @@ async def migrate(url: str) -> None:
     database = Database(url)
     await upgrade(database)
     await database.close()
+
+
+@asynccontextmanager
+async def lock_table(database: Database, name: str) -> AsyncIterator[None]:
+    """Block all reads and writes of a PostgreSQL table."""
+    async with database.transaction() as sql:
+        await sql.execute(text(f"LOCK TABLE {name}"))
+        yield

@@ -11,13 +11,13 @@ from functools import partial
 from typing import Final
 from urllib.parse import urlsplit
 
-from redis.asyncio.lock import Lock
 from telegram import Bot
 from telegram.error import Conflict, NetworkError, TelegramError
 
 from bot.errors import ExitCode, OtherPollerError, ProgramError
 from bot.settings import Settings
 from bot.telegram.client.retries import attempt_call, retry_telegram
+from bot.telegram.inbound.polling_lock import PollingLock
 from engine import redis_keys
 from engine.lanes import REDIS_ERRORS, RedisClient, write_even_if_full
 
@@ -79,7 +79,7 @@ class UpdateMode:
         self._redis = redis
         self._changed_at: list[float] = []
 
-    async def refuse_other_receiver(self, polling_lock: Lock | None, stop: asyncio.Event) -> None:
+    async def refuse_other_receiver(self, polling_lock: PollingLock, stop: asyncio.Event) -> None:
         """Check that no other installation is receiving updates, without acknowledging any.
 
         Raises:
@@ -96,25 +96,20 @@ class UpdateMode:
             return False
         return self.urls.is_foreign(info.url)
 
-    async def _check_receivers(self, polling_lock: Lock | None) -> None:
+    async def _check_receivers(self, polling_lock: PollingLock) -> None:
         info = await self._bot.get_webhook_info()
         self._refuse_foreign(info.url)
         if info.url:
-            return
-        if polling_lock is None:
-            await self._refuse_other_poller()
             return
         # The lock stops our other processes from interrupting the probe. If Redis can't grant it,
         # for example because it is out of memory, the probe is skipped.
         with suppress(*REDIS_ERRORS):
             # Another process may be running its own probe. We can't see its result, so wait.
-            if await polling_lock.acquire(blocking_timeout=_MAX_TRIAL_POLLS * _TRIAL_POLL_S):
-                try:
-                    await self._refuse_other_poller()
-                finally:
-                    await polling_lock.release()
+            if await polling_lock.try_hold(wait_s=_MAX_TRIAL_POLLS * _TRIAL_POLL_S):
+                async with polling_lock.keep_renewed():
+                    await self._refuse_other_poller(polling_lock)
 
-    async def _refuse_other_poller(self) -> None:
+    async def _refuse_other_poller(self, polling_lock: PollingLock) -> None:
         """Probe with getUpdates, and raise ``OtherPollerError`` if another program is polling.
 
         Our request interrupts the other poller, whose next request then interrupts ours with a
@@ -124,9 +119,13 @@ class UpdateMode:
         fields = {"limit": 1, "timeout": _TRIAL_POLL_S}
         try:
             for _ in range(_MAX_TRIAL_POLLS):  # a pending update makes the probe return early
+                if not await polling_lock.is_held():
+                    return
                 if not await self._bot.do_api_request("getupdates", fields):
                     return
         except Conflict as error:
+            if not await polling_lock.is_held():
+                return  # this process has stalled, and one of our own has started polling
             if is_other_poller(error):
                 raise OtherPollerError from None
             raise  # a webhook was just set, which the retry will detect

@@ -14,8 +14,9 @@ from unittest.mock import patch
 from telegram.error import NetworkError, TimedOut
 
 from bot.telegram.client.api import CutResponseError, Json, NoResponseError
-from bot.telegram.inbound.poller_election import LOCK_S, PollerElection
+from bot.telegram.inbound.poller_election import PollerElection
 from bot.telegram.inbound.polling import Poller
+from bot.telegram.inbound.polling_lock import LOCK_S, PollingLock
 from bot.telegram.inbound.shedding import Shedder
 
 _MAX_S: Final = 900
@@ -128,14 +129,10 @@ class _Lock:
         self._shared = shared
         self._clock = clock
 
-    async def owned(self) -> bool:
-        return self._shared.owner is self and self._clock.now_s < self._shared.until_s
-
     async def acquire(self, **_: object) -> bool:
         return self._clock.now_s >= self._shared.until_s and await self.reacquire()
 
     async def reacquire(self) -> bool:
-        self._shared.owner = self
         self._shared.until_s = self._clock.now_s + LOCK_S
         return True
 
@@ -159,7 +156,9 @@ class _Recorder:
     async def is_accepting(self) -> bool:
         return True
 
-    async def take(self, updates: Sequence[Json]) -> bool:
+    async def recover(self) -> None: ...
+
+    async def take(self, updates: Sequence[Json], **_: object) -> bool:
         for update in updates:
             self.received_s.setdefault(update["update_id"], self._clock.now_s)
         return True
@@ -181,12 +180,12 @@ def measure_waits_s(line: Line, seed: int) -> list[float]:
 async def _poll_all(line: Line, clock: _Clock, seed: int) -> dict[int, float]:
     telegram: Any = _Telegram(line, clock, seed)
     recorder: Any = _Recorder(clock)
-    shared = SimpleNamespace(owner=None, until_s=0)
+    shared = SimpleNamespace(until_s=0)
     stop = asyncio.Event()
     async with asyncio.TaskGroup() as tasks:
         for _ in range(line.bots):
             lock: Any = _Lock(shared, clock) if line.bots > 1 else None
-            election = PollerElection(telegram, recorder, lock)
+            election = PollerElection(telegram, recorder, PollingLock(lock))
             poller = Poller(telegram, recorder, election, Shedder(recorder.metrics))
             tasks.create_task(poller.run(stop))
         while clock.now_s < _MAX_S and len(recorder.received_s) < len(line.updates):  # noqa: ASYNC110 - the time is virtual
