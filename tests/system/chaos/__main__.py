@@ -79,7 +79,7 @@ def main() -> int:
     kills = -(-options.rounds // 2)
     others = max(1, options.rounds // 20)
     by_webhook = ["kill", "pause"] * kills + ["stop", "cut", "cut", "twice"] * others
-    by_polling = ["kill"] * kills + ["stop", "cut"] * others
+    by_polling = ["kill"] * kills + ["strand", "stop", "cut"] * others
     outcomes = uvloop.run(run(by_webhook, f"{options.seed} posts", is_polling=False))
     outcomes += uvloop.run(run(by_polling, f"{options.seed} polls", is_polling=True))
     breaches = sum(len(outcome.breaches) for outcome in outcomes)
