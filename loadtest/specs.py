@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Final
 
-from engine.service.core.limits import SCORING_BATCH
+from engine.service.core.limits import DEFAULT_CEILING
 from loadtest.scenarios import (
     MUST_READ_RATE,
     SCENARIOS,
@@ -91,7 +91,7 @@ class RunSpec:
 
     @property
     def has_lowered_ceiling(self) -> bool:
-        return self.ceiling is not None and self.ceiling < SCORING_BATCH
+        return self.ceiling is not None and self.ceiling < DEFAULT_CEILING
 
     @property
     def name(self) -> str:

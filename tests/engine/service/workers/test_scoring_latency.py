@@ -53,11 +53,11 @@ async def test_last_guesses_of_flood_are_labeled_backlogged_in_any_process_or_pa
         await room.post("/newgame")
         await send_guesses(room, 50)
         lanes = first.guesses.of((await room.round()).room_id)
-        jobs = await lanes.claim(49, 30_000)
+        jobs = await lanes.claim(48, 30_000)
         await score_guesses(first, jobs)
         await lanes.complete(jobs)
         await score_all(second)
-        assert count_timed(second) == {"quiet": 0, "backlogged": 1}
+        assert count_timed(second) == {"quiet": 0, "backlogged": 2}
 
 
 async def test_room_is_labeled_quiet_after_backlog_clears(room: Room, pass_time: PassTime) -> None:
