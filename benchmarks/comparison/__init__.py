@@ -1,1 +1,1 @@
-"""Compares Codemojex with two plain bots. Start reading at ``table.py``."""
+"""Compares Codemojex with a queued bot and a plain bot. Start reading at ``table.py``."""

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, TypeVar
 
+import aiosqlite
 from pydantic_core import to_json
 
 from benchmarks.plain import game
@@ -36,7 +37,7 @@ _T = TypeVar("_T")
 
 @dataclass(frozen=True, slots=True)
 class Bot:
-    """A bot under test. ``library`` is the module that a plain bot needs, or None for Codemojex."""
+    """A bot under test. ``library`` lists the modules that it imports, or is None for Codemojex."""
 
     name: str
     command: tuple[str, ...]
@@ -52,11 +53,11 @@ class Bot:
 
 
 CODEMOJEX: Final = Bot("Codemojex", (sys.executable, "-m", "bot.cli", "up"))
-SIMPLE_BOT: Final = Bot(
-    "Simple bot", (sys.executable, "-m", "benchmarks.plain.simple_bot"), "telegram.ext"
+QUEUED_BOT: Final = Bot(
+    "Queued bot", (sys.executable, "-m", "benchmarks.plain.queued_bot"), "aiogram, taskiq_redis"
 )
 OPTIMIZED_BOT: Final = Bot(
-    "Optimized bot", (sys.executable, "-m", "benchmarks.plain.optimized_bot"), "aiogram"
+    "Plain bot", (sys.executable, "-m", "benchmarks.plain.optimized_bot"), "aiogram"
 )
 
 
@@ -78,7 +79,7 @@ class BotFailedError(ProgramError):
 
 @dataclass(frozen=True, slots=True)
 class CpuTimes:
-    """Cumulative user and system CPU time. ``valkey_s`` is 0 for a plain bot."""
+    """Cumulative user and system CPU time. ``valkey_s`` is 0 for the plain bot."""
 
     bot_s: float
     valkey_s: float
@@ -96,12 +97,12 @@ class RunningBot:
         database_url: str,
     ) -> None:
         self.telegram = telegram
-        self.is_plain = bot.library is not None
+        self.is_plain = bot.library is not None and bot != QUEUED_BOT
         self._bot = bot
         self._home = home
         self._log = home / "bot.log"
         self._valkey = valkey
-        self._database = None if self.is_plain else Database(database_url)
+        self._database = None if bot.library else Database(database_url)
         inherited = {
             name: value for name, value in os.environ.items() if not name.startswith("CODEMOJEX_")
         }
@@ -159,6 +160,12 @@ class RunningBot:
             (count,) = database.execute(query).fetchone()
         return int(count)
 
+    async def block_database(self, duration_s: float) -> None:
+        """Hold the write lock of the default SQLite file, as a slow migration would."""
+        async with aiosqlite.connect(self._home / game.DATABASE, timeout=60) as database:
+            await database.execute("BEGIN IMMEDIATE")
+            await asyncio.sleep(duration_s)
+
     async def close(self) -> None:
         self._kill()  # a graceful shutdown would first send the pending replies
         if self._database is not None:
@@ -190,10 +197,7 @@ class RunningBot:
 
 @asynccontextmanager
 async def run_bot(bot: Bot, database_url: str = "") -> AsyncIterator[RunningBot]:
-    """Start a bot, by default on a new SQLite file.
-
-    The simulated Telegram enforces no rate limits, because the simple bot would exceed them.
-    """
+    """Start a bot, by default on a new SQLite file. Telegram's rate limits are not enforced."""
     raise_file_limit()  # the macOS default of 256 open files is too low for the connections
     async with AsyncExitStack() as stack:
         gc.disable()  # the simulator keeps every message, so GC pauses would delay the load

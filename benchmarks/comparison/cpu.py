@@ -38,7 +38,7 @@ class Cost:
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
-    """Measure this checkout and ``CODEMOJEX_BASELINE``, without the plain bots."""
+    """Measure this checkout and ``CODEMOJEX_BASELINE``, without the other bots."""
     results = uvloop.run(measure_costs(list_versions(), QUICK_PLAN if is_quick else Plan()))
     for title, costs in results.items():
         yield compare_with_baseline(title, "ms", [cost.total_ms for cost in costs])

@@ -13,14 +13,22 @@ class Plan:
         cpu_warm_up_s: Codemojex deletes a board ten seconds after replacing it, so it takes at
             least that long to reach a steady state.
         flood_rate: Guesses per second in the flooding room.
+        peak_rate: The rate of the second flood, close to the most that polling can deliver.
+        stall_rate: The flood rate during the database stall.
+        stall_s: How long writers are blocked. The default SQLite busy timeout is five seconds.
+        after_stall_s: How long latency is measured after the stall.
         grace_s: How long a bot gets to catch up after the load has stopped.
     """
 
     wave_size: int = 200
     cpu_warm_up_s: float = 12
-    cpu_measure_s: float = 50
+    cpu_measure_s: float = 30
     quiet_groups: int = 100
     flood_rate: int = 600
+    peak_rate: int = 800
+    stall_rate: int = 500
+    stall_s: float = 4.5
+    after_stall_s: float = 7.5
     latency_warm_up_s: float = 3
     latency_measure_s: float = 20
     grace_s: float = 5
@@ -32,6 +40,10 @@ QUICK_PLAN: Final = Plan(
     cpu_measure_s=0.1,
     quiet_groups=20,
     flood_rate=100,
+    peak_rate=150,
+    stall_rate=100,
+    stall_s=0.5,
+    after_stall_s=1,
     latency_warm_up_s=0,
     latency_measure_s=1,
     grace_s=0.5,

@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import cycle
 from typing import Final
 
@@ -25,25 +26,38 @@ async def measure_quiet(bot: RunningBot, plan: Plan) -> dict[str, str]:
     return {"Quiet-room p95 latency, no flood": await _measure_p95(groups, plan)}
 
 
-async def measure_flood(bot: RunningBot, plan: Plan) -> dict[str, str]:
+async def measure_flood(bot: RunningBot, plan: Plan, rate: int) -> dict[str, str]:
     """Flood one room, and measure the latency in the others and how much of the flood is stored."""
     flooded, *quiet = await bot.open_groups(1 + plan.quiet_groups)
-    flooded.chat.on_text = lambda _: None  # matching these replies would overload the generator
-    flooders = cycle([bot.telegram.user("Flooder") for _ in range(_FLOODERS)])
     stored_before = bot.count_stored_guesses()
 
     async def flood() -> float:
-        duration_s = plan.latency_warm_up_s + plan.latency_measure_s
-        await offer(lambda: flooded.type_guess(next(flooders)), plan.flood_rate, duration_s)
+        await _flood(flooded, plan, rate)
         await asyncio.sleep(plan.grace_s)
         stored_quiet = sum(guess.replied.is_set() for group in quiet for guess in group.guesses)
         return (bot.count_stored_guesses() - stored_before - stored_quiet) / len(flooded.guesses)
 
     p95, share = await asyncio.gather(_measure_p95(quiet, plan), flood())
     return {
-        f"Quiet-room p95 latency, flood of {plan.flood_rate} guesses/s": p95,
-        "Share of the flood stored": INVALID if p95 == INVALID else f"{share:.0%}",
+        f"Quiet-room p95 latency, flood of {rate} guesses/s": p95,
+        f"Share stored, flood of {rate} guesses/s": INVALID if p95 == INVALID else f"{share:.0%}",
     }
+
+
+async def measure_stall(bot: RunningBot, plan: Plan) -> dict[str, str]:
+    """Block the database during a flood, and time the quiet-room guesses sent afterwards."""
+    flooded, *quiet = await bot.open_groups(1 + plan.quiet_groups)
+    # The guesses sent before and during the stall count as the warm-up.
+    warm_up_s = plan.latency_warm_up_s + plan.stall_s
+    timing = replace(plan, latency_warm_up_s=warm_up_s, latency_measure_s=plan.after_stall_s)
+
+    async def stall() -> None:
+        await asyncio.sleep(plan.latency_warm_up_s)
+        await bot.block_database(plan.stall_s)
+
+    flooding = _flood(flooded, timing, plan.stall_rate)
+    p95, _, _ = await asyncio.gather(_measure_p95(quiet, timing), flooding, stall())
+    return {"Quiet-room p95 latency after a database stall": p95}
 
 
 async def measure_crash(bot: RunningBot, plan: Plan) -> dict[str, str]:
@@ -61,15 +75,27 @@ async def measure_crash(bot: RunningBot, plan: Plan) -> dict[str, str]:
     bot.kill_and_restart()
     new_guess = await probe.type_guess()
     await new_guess.replied.wait()
-    # A missing reply from Codemojex fails the run, so allow for a slow machine. The plain bots
-    # never retry, so a longer timeout wouldn't change their results.
-    await wait_for_replies(burst, plan.grace_s if bot.is_plain else TIMEOUT_S)
+    # The plain bot never retries, so a longer timeout wouldn't change its result.
+    deadline_s = time.monotonic() + (plan.grace_s if bot.is_plain else TIMEOUT_S)
+    traffic = [new_guess]
+    while time.monotonic() < deadline_s and any(guess.replied_s is None for guess in burst):
+        # taskiq reclaims abandoned jobs only when a new job arrives.
+        traffic.append(await probe.type_guess())
+        await wait_for_replies(burst, timeout_s=1)
+    await wait_for_replies(traffic)
     stored = bot.count_stored_guesses() - stored_before
     return {
-        NEVER_STORED: str(len([*burst, new_guess]) - stored),
+        NEVER_STORED: str(len([*burst, *traffic]) - stored),
         NEVER_REPLIED: str(sum(guess.replied_s is None for guess in burst)),
         "Crash: time until a new guess gets a reply": f"{new_guess.latency_s:.1f} s",
     }
+
+
+async def _flood(group: Group, plan: Plan, rate: int) -> None:
+    group.chat.on_text = lambda _: None  # matching these replies would overload the generator
+    flooders = cycle([group.chat.telegram.user("Flooder") for _ in range(_FLOODERS)])
+    duration_s = plan.latency_warm_up_s + plan.latency_measure_s
+    await offer(lambda: group.type_guess(next(flooders)), rate, duration_s)
 
 
 async def _measure_p95(groups: Sequence[Group], plan: Plan) -> str:

@@ -12,8 +12,8 @@ from benchmarks.comparison import scenarios
 from benchmarks.comparison.bots import (
     CODEMOJEX,
     OPTIMIZED_BOT,
+    QUEUED_BOT,
     ROUND_TRIP_MS,
-    SIMPLE_BOT,
     Bot,
     list_versions,
     run_bot,
@@ -25,8 +25,8 @@ from benchmarks.players import INTERVAL_S
 from bot.errors import ProgramError
 
 _NOTES: Final = """\
-The simple bot (python-telegram-bot) handles updates concurrently and replies to every guess.
-The optimized bot (aiogram) serializes and merges the replies in each chat, and batches its writes.
+The plain bot (aiogram) serializes and merges the replies in each chat, and batches its writes.
+The queued bot runs the same handlers as taskiq jobs on a Redis stream, with the same Valkey setup.
 Both implement only part of the game. The table compares designs, not libraries.
 Setup: one process per bot, long polling, SQLite, and a Bot API round trip of {round_trip_ms} ms.
 All bots use aiohttp, uvloop and the same GC settings. Telegram's rate limits are not enforced.
@@ -34,10 +34,11 @@ CPU time: updates arrive {plan.wave_size} at a time (heavy load) or one at a tim
 Latency: measured in {plan.quiet_groups} groups that each type a guess every {interval_s} s.
 Flood: one room for {flood_s:g} s. Stored guesses are counted {plan.grace_s:g} s after it ends.
 If a flood is too fast for polling, Codemojex drops the excess, whereas the other bots fall behind.
+Stall: writers are blocked for {plan.stall_s:g} s during a flood of {plan.stall_rate} guesses/s.
 Crash: SIGKILL at the worst moment, just after the bot acknowledges {plan.quiet_groups} guesses.
 The bot is restarted immediately, and Valkey keeps running as an external server.
 See docs/scaling.md for the method and its limitations."""
-_MINUTES_PER_BOT: Final = 3
+_MINUTES_PER_BOT: Final = 3.3
 
 _Cells = dict[str, str]
 """The results of one bot, by row title."""
@@ -50,12 +51,14 @@ def print_comparison(*, is_quick: bool) -> None:
         ProgramError: If a bot fails, or if Codemojex loses a guess or a reply in the crash test.
     """
     plan = QUICK_PLAN if is_quick else Plan()
-    print("Comparing Codemojex with two bots that have no job queue.")
-    bots = select_runnable([*list_versions(), SIMPLE_BOT, OPTIMIZED_BOT])
+    print("Comparing Codemojex with a bot on an ordinary job queue, and a plain bot.")
+    bots = select_runnable([*list_versions(), QUEUED_BOT, OPTIMIZED_BOT])
     if is_quick:
         print("The quick run takes a minute or two, and is too short for meaningful results.")
     else:
-        print(f"This takes about {_MINUTES_PER_BOT * len(bots)} minutes. Keep the machine idle.")
+        print(
+            f"This takes about {_MINUTES_PER_BOT * len(bots):.0f} minutes. Keep the machine idle."
+        )
     print("\nMeasuring the CPU time of all bots concurrently ...", flush=True)
     columns: dict[Bot, _Cells] = {bot: {} for bot in bots}
     for title, costs in uvloop.run(measure_costs(bots, plan)).items():
@@ -86,9 +89,13 @@ async def _run_scenarios(bot: Bot, plan: Plan) -> _Cells:
     async with run_bot(bot) as running:
         crash = await running.watch(scenarios.measure_crash(running, plan))
         quiet = await running.watch(scenarios.measure_quiet(running, plan))
-        # The flood runs last, because it may leave a backlog.
-        flood = await running.watch(scenarios.measure_flood(running, plan))
-    cells = quiet | flood | crash
+        flood = await running.watch(scenarios.measure_flood(running, plan, plan.flood_rate))
+    # A flood may leave a backlog, so each remaining scenario starts a new bot.
+    async with run_bot(bot) as running:
+        peak = await running.watch(scenarios.measure_flood(running, plan, plan.peak_rate))
+    async with run_bot(bot) as running:
+        stall = await running.watch(scenarios.measure_stall(running, plan))
+    cells = quiet | flood | peak | stall | crash
     for title, text in cells.items():
         print(f"  {title}: {text}")
     return cells

@@ -1,1 +1,1 @@
-"""The two bots that Codemojex is compared with. Neither uses a job queue."""
+"""Two minimal bots to compare Codemojex with: a plain one, and one with an ordinary job queue."""

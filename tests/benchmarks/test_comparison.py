@@ -1,4 +1,4 @@
-"""Tests for the benchmark harness and the plain bots. ``make smoke`` runs the full comparison."""
+"""Tests for the benchmark harness and its baselines. ``make smoke`` runs the full comparison."""
 
 import asyncio
 import sys
@@ -7,7 +7,7 @@ import time
 import pytest
 
 from benchmarks.comparison import scenarios
-from benchmarks.comparison.bots import OPTIMIZED_BOT, SIMPLE_BOT, Bot, BotFailedError, run_bot
+from benchmarks.comparison.bots import OPTIMIZED_BOT, QUEUED_BOT, Bot, BotFailedError, run_bot
 from benchmarks.comparison.cpu import measure_costs
 from benchmarks.comparison.plan import QUICK_PLAN
 from benchmarks.comparison.table import select_runnable
@@ -20,45 +20,38 @@ pytestmark = pytest.mark.slow
 _GUESSES = 50
 
 
-async def test_simple_bot_leaves_one_board_after_concurrent_guesses() -> None:
-    async with run_bot(SIMPLE_BOT) as bot:
+@pytest.mark.parametrize("baseline", [OPTIMIZED_BOT, QUEUED_BOT], ids=lambda bot: bot.name)
+async def test_baseline_stores_concurrent_guesses_and_merges_the_replies(baseline: Bot) -> None:
+    async with run_bot(baseline) as bot:
         (group,) = await bot.watch(bot.open_groups(1))
         await asyncio.gather(*(group.type_guess() for _ in range(_GUESSES)))
-
-        def count_replies() -> int:
-            """Include the edits that failed because another handler had just deleted the board."""
-            shown = sum("%" in sent.text for sent in group.chat.sent)
-            return shown + bot.telegram.calls["editMessageText", 400]
-
-        await wait_until(lambda: count_replies() >= _GUESSES, "every guess is handled")
-        await wait_until(lambda: len(live_boards(group.chat)) == 1, "only one board is left")
-        assert live_boards(group.chat)[0].id == max(group.chat.messages)
-
-
-async def test_optimized_bot_stores_concurrent_guesses_and_merges_the_replies() -> None:
-    async with run_bot(OPTIMIZED_BOT) as bot:
-        (group,) = await bot.watch(bot.open_groups(1))
-        guesses = await asyncio.gather(*(group.type_guess() for _ in range(_GUESSES)))
-        await group.chat.wait_for(guesses[-1].expected)
-        assert bot.count_stored_guesses() == _GUESSES
+        await wait_until(lambda: bot.count_stored_guesses() == _GUESSES, "all are stored")
+        await group.chat.wait_for((await group.type_guess()).expected)
         await wait_until(lambda: len(live_boards(group.chat)) == 1, "only one board is left")
         assert len(group.chat.sent) < 5
 
 
+async def test_queued_bot_replies_to_every_guess_and_stores_it_once_after_a_crash() -> None:
+    async with run_bot(QUEUED_BOT) as bot:
+        cells = await bot.watch(scenarios.measure_crash(bot, QUICK_PLAN))
+    assert cells[scenarios.NEVER_STORED] == cells[scenarios.NEVER_REPLIED] == "0"
+
+
 async def test_crash_scenario_counts_guesses_that_were_acknowledged_but_not_stored() -> None:
     program = """
-from benchmarks.plain import game, simple_bot
+import uvloop
+from benchmarks.plain import game, optimized_bot
 
-handle_text = game.SimpleGame.handle_text
+handle_text = game.OptimizedGame.handle_text
 
 async def ignore_all_but_the_first_chat(self, tg_chat_id, *rest):
     if tg_chat_id == max(self._rounds):
         await handle_text(self, tg_chat_id, *rest)
 
-game.SimpleGame.handle_text = ignore_all_but_the_first_chat
-simple_bot._main()
+game.OptimizedGame.handle_text = ignore_all_but_the_first_chat
+uvloop.run(optimized_bot._main())
 """
-    async with run_bot(Bot("Lossy bot", (sys.executable, "-c", program), "telegram")) as bot:
+    async with run_bot(Bot("Lossy bot", (sys.executable, "-c", program), "aiogram")) as bot:
         cells = await bot.watch(scenarios.measure_crash(bot, QUICK_PLAN))
     assert int(cells[scenarios.NEVER_STORED]) == QUICK_PLAN.quiet_groups
     assert int(cells[scenarios.NEVER_REPLIED]) == QUICK_PLAN.quiet_groups
@@ -85,8 +78,8 @@ async def test_unresponsive_bot_ends_the_benchmark(monkeypatch: pytest.MonkeyPat
 
 async def test_overloaded_generator_invalidates_results(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("benchmarks.latency._MAX_CPU_SHARE", 0)
-    async with run_bot(SIMPLE_BOT) as bot:
-        cells = await bot.watch(scenarios.measure_flood(bot, QUICK_PLAN))
+    async with run_bot(OPTIMIZED_BOT) as bot:
+        cells = await bot.watch(scenarios.measure_flood(bot, QUICK_PLAN, rate=100))
     assert set(cells.values()) == {scenarios.INVALID}
 
 
