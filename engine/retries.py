@@ -1,6 +1,7 @@
 """The retry policy for outages: unlimited retries with exponential backoff and jitter."""
 
 import asyncio
+import re
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
@@ -62,7 +63,9 @@ def log_outage(event: str, **fields: str) -> None:
 
     This avoids flooding the log during an outage, when many tasks fail every second.
     """
-    warning = (event, *fields.values())
+    error = re.sub(r"\d{4,}", "", fields.get("error", ""))  # quota errors may contain a counter
+    identity = fields | {"error": error}
+    warning = (event, *identity.values())
     if warning not in _recent_warnings:
         _recent_warnings[warning] = None
         _log.warning(event, **fields)

@@ -132,8 +132,9 @@ class EmbeddedValkey:
                 if time.monotonic() > deadline_s:
                     owner = os.pread(lock, 4_096, 0).decode().partition("\n")[0]
                     raise ProgramError(
-                        f"process {owner} is using the data directory {self.data_dir}; stop it, or "
-                        "choose another directory with --data-dir"
+                        f"the data directory {self.data_dir} was locked by process {owner}; stop "
+                        "it if it is running. Otherwise its Valkey may still be exiting, so try "
+                        "again shortly"
                     ) from None
                 time.sleep(_POLL_S)
             else:

@@ -180,7 +180,7 @@ def test_data_directory_cannot_be_used_by_two_servers(
     assert owner.stdout is not None
     owner.stdout.readline()
     monkeypatch.setattr(valkey, "_LOCK_S", 0.0)
-    with pytest.raises(ProgramError, match=rf"process {owner.pid} is using .*{tmp_path};"):
+    with pytest.raises(ProgramError, match=rf"{tmp_path} .* process {owner.pid}.*still be exiting"):
         EmbeddedValkey(tmp_path).__enter__()
 
 

@@ -140,5 +140,18 @@ async def test_limits_are_restored_periodically_if_server_info_is_empty(
         await check_replicas(services.redis, 0)
         await Maintenance(services).restore_messages_and_limits()
         assert await services.redis.ttl(redis_keys.LIMITS_SYNCED) > 0
-        await _check_primaries(_Report(), settings, services.redis)
-    assert "doesn't report its persistence" in capsys.readouterr().out
+        replicated = settings.model_copy(update={"redis_replicas": 1})
+        await _check_primaries(_Report(), replicated, services.redis)
+    printed = capsys.readouterr().out
+    assert "warning  can't verify the persistence" in printed
+    assert "warning  can't verify the number of Redis replicas" in printed
+
+
+async def test_doctor_warns_if_the_acl_hides_the_fsync_setting(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with EmbeddedValkey(tmp_path, options={"appendfsync": "everysec"}) as server:
+        async with open_redis(server.url) as redis:
+            await redis.acl_setuser("default", enabled=True, nopass=True, commands=["-config"])
+            await _check_primaries(_Report(), load_settings(), redis)
+    assert re.search("warning .* `CONFIG GET appendfsync`", capsys.readouterr().out)
