@@ -36,9 +36,10 @@ class Inspector:
         return int(await self._scripts.run("now"))
 
     async def read_clock_lead_us(self) -> int:
-        """Return the offset of the queue clock from the Redis system clock at the last `now_us`.
+        """Return the offset of the queue clock from the Redis system clock.
 
-        The offset is 0 unless the system clock was set back.
+        The offset is 0 unless the system clock was set back. Every script that advances the queue
+        clock updates it, including `now_us`.
         """
         (ahead_us,) = await self._server.run(("HGET", f"{self._prefix}state", "ahead"))
         return int(ahead_us or 0)
