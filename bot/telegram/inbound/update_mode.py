@@ -20,6 +20,7 @@ from bot.telegram.client.retries import attempt_call, retry_telegram
 from bot.telegram.inbound.polling_lock import PollingLock
 from engine import redis_keys
 from engine.lanes import REDIS_ERRORS, RedisClient, write_even_if_full
+from engine.service.core import heartbeat
 
 PATH: Final = "/telegram"
 _LEASE_MS: Final = 30_000
@@ -110,7 +111,16 @@ class UpdateMode:
                     await self._refuse_other_poller(polling_lock)
 
     async def _refuse_other_poller(self, polling_lock: PollingLock) -> None:
-        """Probe with getUpdates, and raise ``OtherPollerError`` if another program is polling.
+        """Raise ``OtherPollerError`` if another program is polling."""
+        if not await self._detect_conflict(polling_lock):
+            return
+        # If one of our own processes has stalled, its last poll may have caused that conflict.
+        processes = await heartbeat.read_processes(self._redis)
+        if processes.roles["bot"] <= 1 or await self._detect_conflict(polling_lock):
+            raise OtherPollerError
+
+    async def _detect_conflict(self, polling_lock: PollingLock) -> bool:
+        """Probe with getUpdates. Return True if it is interrupted although we hold the lock.
 
         Our request interrupts the other poller, whose next request then interrupts ours with a
         conflict error. A slow poller may reconnect too late to be detected here, in which case one
@@ -120,17 +130,16 @@ class UpdateMode:
         try:
             for _ in range(_MAX_TRIAL_POLLS):  # a pending update makes the probe return early
                 if not await polling_lock.is_held():
-                    return
+                    break
                 if not await self._bot.do_api_request("getupdates", fields):
-                    return
+                    break
         except Conflict as error:
-            if not await polling_lock.is_held():
-                return  # this process has stalled, and one of our own has started polling
             if is_other_poller(error):
-                raise OtherPollerError from None
+                return await polling_lock.is_held()
             raise  # a webhook was just set, which the retry will detect
         except NetworkError:
-            return  # start anyway, so that the health checks can report failing polls
+            pass  # start anyway, so that the health checks can report failing polls
+        return False
 
     async def needs_change(self, current_url: str) -> bool:
         """Return whether this process should set or delete the webhook, given the current URL.

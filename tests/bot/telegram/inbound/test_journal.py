@@ -17,13 +17,14 @@ from bot.telegram.client.api import Json, open_bot
 from bot.telegram.inbound import journal, update_queue
 from bot.telegram.inbound.envelopes import Envelope
 from bot.telegram.inbound.inbox import LARGE_BATCH, Inbox
+from bot.telegram.inbound.sanitizer import sanitize_update
 from engine.game.model import Account
 from engine.lanes import Submission
 from engine.redis_keys import JOURNAL, POLLING_LOCK
 from engine.service.core.context import Services
 from engine.service.core.directory import read_player
 from engine.store.tables import guesses
-from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
+from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, Fault, User
 from testbed.room import Room, score_all
 from testbed.waiting import wait_until
 from tests.bot.running import (
@@ -106,7 +107,12 @@ async def test_journal_contains_nothing_about_conversation(
     services: Services, redis: Redis, batch: list[Json], telegram: FakeTelegram, ben: User
 ) -> None:
     other = telegram.supergroup("Other", ben)
-    await crash_after_saving(services, telegram, [*batch, *build_updates(other, ben, "Hello")])
+    batch += build_updates(other, ben, "Hello")
+    for sender in (AUTO_FORWARD, telegram.user("Other bot", is_bot=True)):
+        message = await other.send(sender, "🍎🍐🍊🍋")
+        update = {"update_id": message.id, "message": message.to_dict()}
+        batch.append(sanitize_update(update, telegram.bot.username))
+    await crash_after_saving(services, telegram, batch)
     saved = str(await redis.hvals(JOURNAL))
     assert str(other.id) not in saved
     assert str(ben.id) not in saved
@@ -290,6 +296,20 @@ async def test_replayed_guess_counts_if_it_was_polled_before_the_deadline(
     await inbox.recover()
     await score_all(playing.services)
     assert (await playing.round()).guess_count == len(batch)
+
+
+@on_postgres
+async def test_guess_is_timestamped_before_it_waits_for_the_previous_batch(
+    inbox: Inbox, playing: Room, batch: list[Json], group: Chat, pass_time: PassTime
+) -> None:
+    newer = build_updates(group, group.owner, await playing.wrong())
+    async with lock_table(playing.services.database, "players"):
+        assert await inbox.take(batch, may_defer=True)
+        taking = asyncio.create_task(inbox.take(newer))
+        await asyncio.sleep(0)  # let the task start
+        pass_time(3_600_000)
+    assert await taking
+    assert await score_all(playing.services) == len(batch) + 1
 
 
 @pytest.mark.parametrize("prefix", ["", "/g "])

@@ -7,6 +7,7 @@ import pytest
 from redis.asyncio import Redis
 from telegram import Bot
 
+from bot.errors import OtherPollerError
 from bot.settings import load_settings
 from bot.telegram.client.api import open_bot
 from bot.telegram.inbound import polling, polling_lock, update_mode
@@ -17,6 +18,7 @@ from engine.service.core.context import Services
 from testbed.fake_telegram import Chat, FakeTelegram
 from testbed.waiting import wait_until
 from tests.bot.running import build_poller, build_update_mode, make_settings
+from tests.support.services import report_process
 from tests.support.tasks import running
 
 
@@ -95,3 +97,16 @@ async def test_startup_probe_renews_the_lock_and_survives_losing_it(
     await redis.set(POLLING_LOCK, "the next leader")
     await api.get_updates()
     await probing
+
+
+async def test_startup_probe_needs_two_conflicts_if_another_bot_process_is_running(
+    services: Services, api: Bot, lock: PollingLock, telegram: FakeTelegram
+) -> None:
+    await report_process(services, "bot bot")
+    mode = build_update_mode(load_settings(), services, api)
+    probing = asyncio.create_task(mode.refuse_other_receiver(lock, asyncio.Event()))
+    for _ in range(2):
+        await wait_for_poll(telegram)
+        await api.get_updates()
+    with pytest.raises(OtherPollerError):
+        await probing
