@@ -43,15 +43,15 @@ class _Round:
     last_typed_id: int = 0
     lines: deque[str] = field(default_factory=lambda: deque(maxlen=4))
     reply_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
-    next_reply: asyncio.Task[None] | None = None
+    has_pending_reply: bool = False
     next_reply_s: float = 0
 
 
 class OptimizedGame:
     """Serializes and merges the replies in each chat, and batches the writes of all chats.
 
-    The handlers are idempotent, and return once the reply has been sent. Guesses are stored in
-    order of arrival, and storing never waits for a Bot API call.
+    The handlers are idempotent. Guesses are stored in the order in which they are handled, and
+    storing never waits for a Bot API call.
     """
 
     def __init__(self, client: "Client", database: aiosqlite.Connection) -> None:
@@ -130,17 +130,19 @@ class OptimizedGame:
         self._rounds[tg_chat_id].lines.append(f"{escape(emoji)} <b>{percent}%</b> {escape(name)}")
 
     async def _show_board(self, round_: _Round) -> None:
-        """Wait for the next reply in the chat, which covers all guesses stored until then."""
-        if round_.next_reply is None:
-            round_.next_reply = asyncio.create_task(self._reply(round_))
-        await round_.next_reply
+        """Edit the board if at most one message is below it, and otherwise send a new one.
 
-    async def _reply(self, round_: _Round) -> None:
-        """Edit the board if at most one message is below it, and otherwise send a new one."""
+        Only the first handler waits for a merged reply. In the queued bot, its job stays
+        unacknowledged until then, so a crash loses no reply. Making all of them wait raised the
+        quiet-room p95 latency at 800 guesses/s from about 1 s to over 3 s.
+        """
+        if round_.has_pending_reply:
+            return
+        round_.has_pending_reply = True
         async with round_.reply_lock:
             await asyncio.sleep(round_.next_reply_s - time.monotonic())
             round_.next_reply_s = time.monotonic() + _REPLY_INTERVAL_S
-            round_.next_reply = None
+            round_.has_pending_reply = False
             html = "\n".join([_TITLE, *round_.lines])
             if round_.last_typed_id <= round_.board_id + 1:
                 await self._client.edit_board(round_.tg_chat_id, round_.board_id, html)

@@ -22,11 +22,12 @@ from bot.runtime.lifecycle import tune_interpreter
 
 _REDELIVERY_MS: Final = 6_000
 """The same as the lease of a Codemojex score worker."""
-_CONCURRENCY: Final = 300
+_CONCURRENCY: Final = 1_000
+"""With 300, the bot recovered more slowly from a database stall, and 5,000 was no faster."""
 _POLL_S: Final = 5
 
 broker = RedisStreamBroker(
-    os.environ["REDIS_URL"], idle_timeout=_REDELIVERY_MS, max_connection_pool_size=500
+    os.environ["REDIS_URL"], idle_timeout=_REDELIVERY_MS, max_connection_pool_size=100
 )
 
 
