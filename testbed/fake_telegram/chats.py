@@ -32,10 +32,13 @@ _PERMISSIONS: Final = (
     "invite_users pin_messages manage_topics edit_tag react_to_messages"
 )
 
+clock_shift_ms = 0
+"""Added to all dates, for tests that shift the game calendar."""
+
 
 def unix_ms() -> int:
     """Milliseconds since 1970."""
-    return time.time_ns() // 1_000_000
+    return time.time_ns() // 1_000_000 + clock_shift_ms
 
 
 @dataclass(frozen=True, slots=True)

@@ -198,6 +198,7 @@ async def test_demo_blocks_cross_site_requests_and_exits_when_bot_dies(
 
 
 @pytest.mark.slow
+@pytest.mark.real_calendar
 async def test_visitor_can_play_and_find_the_room_with_the_suggested_command(
     tmp_path: Path,
 ) -> None:
@@ -229,6 +230,7 @@ async def test_long_chat_stays_in_order_when_a_board_is_deleted(page: Page) -> N
 
 
 @pytest.mark.slow
+@pytest.mark.real_calendar
 async def test_following_the_hints_logs_no_warning(
     tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:

@@ -4,13 +4,14 @@ import time
 
 from engine.game.days import DAY_MS
 from engine.service.core.context import QueueClock
+from tests.support.midday import find_shift_ms
 
 
 class Clock:
-    """The clock shared by all processes. Tests move it forward."""
+    """The clock shared by all processes. It starts on a Thursday, and tests move it forward."""
 
     def __init__(self) -> None:
-        self._passed_ms = 0
+        self._passed_ms = find_shift_ms()
         self._read = QueueClock.now_ms
 
     def read(self, clock: QueueClock) -> int:

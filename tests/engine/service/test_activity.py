@@ -54,6 +54,7 @@ async def test_groups_players_and_games_are_counted_once_in_their_periods(
     )
 
 
+@pytest.mark.real_calendar
 async def test_activity_windows_stay_correct_after_backward_clock_jump(
     services: Services, pass_time: Callable[[int], None]
 ) -> None:

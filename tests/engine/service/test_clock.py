@@ -27,6 +27,8 @@ from tests.engine.service.daily.playing import (
 )
 from tests.support.services import PassTime, age_jobs
 
+pytestmark = pytest.mark.real_calendar
+
 
 async def set_clock_back(services: Services, pass_time: PassTime, step_ms: int) -> None:
     """Leave the queue's time as it is, and make the server's time earlier by ``step_ms``."""

@@ -10,7 +10,7 @@ from tests.system.faults.actions import ACTIONS
 from tests.system.faults.calls import Fault
 from tests.system.faults.matrix import open_matrix
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.real_calendar]
 
 
 _FAULTS: Final = 15

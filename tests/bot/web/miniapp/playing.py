@@ -94,7 +94,7 @@ async def add_many_guesses(room: Room) -> None:
 
 async def add_past_dailies(services: Services, *guess_counts: int) -> None:
     """Record Ana's recent dailies from their guess counts. 0 means not played."""
-    today = day_of(services.clock.now_ms())
+    today = day_of(services.clock.calendar_ms())
     async with services.database.transaction() as sql:
         ana_id = await players.save(sql, ANA, services.ids.mint)
         for days_ago, count in enumerate(reversed(guess_counts), start=1):

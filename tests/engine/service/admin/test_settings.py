@@ -210,7 +210,7 @@ async def test_timed_mute_expires_automatically(
     services = room.services
     await room.post("/newgame")
     for duration_ms in (60_000, 1_000):  # a look-up must not shorten a mute
-        ends_ms = services.clock.now_ms() + duration_ms
+        ends_ms = services.clock.calendar_ms() + duration_ms
         await record_mute(services, room.location.tg_chat_id, BEN.tg_user_id, ends_ms)
     for outcome in (Reason.MUTED, Outcome.ACCEPTED):
         pass_time(30_000)
@@ -220,7 +220,7 @@ async def test_timed_mute_expires_automatically(
 
 async def test_message_from_muted_player_clears_the_mute(room: Room) -> None:
     await room.post("/newgame")
-    ends_ms = room.services.clock.now_ms() + DAY_MS
+    ends_ms = room.services.clock.calendar_ms() + DAY_MS
     await record_mute(room.services, room.location.tg_chat_id, BEN.tg_user_id, ends_ms)
     await room.post(await room.wrong(), BEN)
     assert await score_all(room.services) == 1
