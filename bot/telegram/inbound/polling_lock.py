@@ -13,7 +13,8 @@ from engine.lanes import REDIS_ERRORS
 
 LOCK_S: Final = 3
 """TTL of the polling lock. If the leader crashes, a standby takes over after this time."""
-_RENEW_INTERVAL_S: Final = 1
+_RENEW_INTERVAL_S: Final = 1.25
+"""Allows for one failed renewal. A shorter interval costs more on a metered Redis plan."""
 _TRUSTED_S: Final = 2
 """How long after a renewal the lock is assumed to be held, so that a poll needs no Redis call."""
 
