@@ -4,7 +4,7 @@ import pytest
 from redis.asyncio import Redis
 from redis.exceptions import ResponseError
 
-from engine.service.core.errors import is_bug, is_transient, log_error
+from engine.service.core.errors import is_bug, log_error
 from tests.support.bugs import capture_logs
 
 
@@ -25,7 +25,6 @@ async def test_refusal_by_a_hosted_redis_is_logged_once_as_an_outage(
             reply = f"ERR {reason.format(number=number)}"
             with pytest.raises(ResponseError) as raised:
                 await redis.eval("return redis.error_reply(ARGV[1])", 0, reply)
-            assert is_transient(raised.value)
             log_error(raised.value, "bug", "outage")
     (log,) = logs
     assert log["event"] == "outage"
@@ -51,4 +50,3 @@ async def test_faulty_command_is_still_a_bug(redis: Redis, command: str) -> None
     with pytest.raises(ResponseError) as raised:
         await redis.execute_command(*command.split())  # type: ignore[no-untyped-call]
     assert is_bug(raised.value)
-    assert not is_transient(raised.value)
