@@ -18,6 +18,7 @@ from bot.telegram.inbound import journal, update_queue
 from bot.telegram.inbound.envelopes import Envelope
 from bot.telegram.inbound.inbox import LARGE_BATCH, Inbox
 from bot.telegram.inbound.sanitizer import sanitize_update
+from engine.game.messages import Reason, Refusal
 from engine.game.model import Account
 from engine.lanes import Submission
 from engine.redis_keys import JOURNAL, POLLING_LOCK
@@ -44,6 +45,7 @@ from tests.bot.telegram.inbound.entry import (
 from tests.engine.service.deleting import press_delete
 from tests.support.databases import lock_table, on_postgres
 from tests.support.services import PassTime
+from tests.support.tasks import running
 
 
 @pytest.fixture(autouse=True)
@@ -169,22 +171,36 @@ async def test_any_process_routes_abandoned_batch_while_telegram_is_unreachable(
 
 
 @on_postgres
-async def test_stopping_leader_empties_the_journal(
-    services: Services, playing: Room, group: Chat, telegram: FakeTelegram
+async def test_stopping_leader_empties_the_journal_even_if_routing_had_failed(
+    services: Services, playing: Room, group: Chat, telegram: FakeTelegram, redis: Redis
 ) -> None:
     for _ in range(LARGE_BATCH):
         await group.send(group.owner, await playing.wrong())
-    stop = asyncio.Event()
-    async with open_bot(make_settings(telegram)) as bot:
+    async with open_bot(make_settings(telegram)) as bot, AsyncExitStack() as stack:
         await bot.initialize()
+        poller = build_poller(services, bot)
         async with lock_table(services.database, "players"):
-            polling = asyncio.create_task(build_poller(services, bot).run(stop))
+            await stack.enter_async_context(running(poller.run))
             await telegram.updates.wait_until_acknowledged()
-            stop.set()
-        await polling
-        await services.background.cancel()
+            await stack.enter_async_context(limit_memory(redis))
+        await wait_until(lambda: poller._inbox._journal.needs_replay, "routing has failed")
     assert not await services.redis.exists(JOURNAL)
     assert await services.guesses.count_jobs() == LARGE_BATCH
+
+
+async def test_leader_checks_the_journal_before_it_exits(
+    run_bot: RunBot,
+    services: Services,
+    batch: list[Json],
+    group: Chat,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("bot.telegram.inbound.polling._POLL_S", 600)
+    await group.send(group.owner, "Hello")
+    async with run_bot():
+        await group.telegram.updates.wait_until_acknowledged()
+        await crash_after_saving(services, group.telegram, batch)
+    assert not await services.redis.exists(JOURNAL)
 
 
 async def test_former_leader_neither_overwrites_nor_deletes_the_batch_of_its_successor(
@@ -329,6 +345,7 @@ async def test_replayed_guess_never_counts_in_a_later_round_even_if_redelivered(
     assert await inbox.take(batch)
     await handle_all(services, inbox)
     assert await score_all(services) == 0
+    assert Reason.NO_ROUND not in [each.reason for each in await playing.messages(Refusal)]
 
 
 async def test_replay_does_not_restore_a_player_who_was_deleted_after_guessing(
