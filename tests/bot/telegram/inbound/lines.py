@@ -18,6 +18,7 @@ from bot.telegram.inbound.poller_election import PollerElection
 from bot.telegram.inbound.polling import Poller
 from bot.telegram.inbound.polling_lock import LOCK_S, PollingLock
 from bot.telegram.inbound.shedding import Shedder
+from engine.service.core.metrics import Metrics
 
 _MAX_S: Final = 900
 _CALL_TIMEOUT_S: Final = 10
@@ -141,9 +142,8 @@ class _Lock:
 
 
 class _Recorder:
-    """Stub for the inbox and the update mode, which would need real servers and real time."""
+    """Stub for the inbox, the update mode and the clock, which need real servers and real time."""
 
-    metrics = None
     is_starting = False
 
     def __init__(self, clock: _Clock) -> None:
@@ -158,7 +158,10 @@ class _Recorder:
 
     async def recover(self) -> None: ...
 
-    async def take(self, updates: Sequence[Json], **_: object) -> bool:
+    def now_ms(self) -> int:
+        return int(self._clock.now_s * 1_000)
+
+    async def take_poll(self, updates: Sequence[Json], **_: object) -> bool:
         for update in updates:
             self.received_s.setdefault(update["update_id"], self._clock.now_s)
         return True
@@ -186,7 +189,7 @@ async def _poll_all(line: Line, clock: _Clock, seed: int) -> dict[int, float]:
         for _ in range(line.bots):
             lock: Any = _Lock(shared, clock) if line.bots > 1 else None
             election = PollerElection(telegram, recorder, PollingLock(lock))
-            poller = Poller(telegram, recorder, election, Shedder(recorder.metrics))
+            poller = Poller(telegram, recorder, election, Shedder(Metrics()), recorder)
             tasks.create_task(poller.run(stop))
         while clock.now_s < _MAX_S and len(recorder.received_s) < len(line.updates):  # noqa: ASYNC110 - the time is virtual
             await asyncio.sleep(1)

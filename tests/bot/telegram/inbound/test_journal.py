@@ -61,7 +61,7 @@ async def batch(playing: Room, group: Chat) -> list[Json]:
 
 async def crash_after_saving(services: Services, telegram: FakeTelegram, batch: list[Json]) -> None:
     async with open_inbox(services, telegram) as crashing:  # closing it cancels the routing task
-        assert await crashing.take(batch, may_defer=True)
+        assert await crashing.take_poll(batch)
     assert await services.redis.exists(JOURNAL)
 
 
@@ -102,7 +102,15 @@ async def test_small_batch_makes_no_journal_call_even_with_much_conversation(
     await inbox.recover()
     await redis.set(JOURNAL, "makes every hash command fail")
     chatter = build_updates(group, group.owner, "Hello", 50)
-    assert await inbox.take([*batch[1:], *chatter], may_defer=True)
+    assert await inbox.take_poll([*batch[1:], *chatter])
+
+
+async def test_small_remainder_of_a_poll_is_journaled_during_an_overload(
+    services: Services, telegram: FakeTelegram, batch: list[Json]
+) -> None:
+    async with open_inbox(services, telegram) as inbox:  # closing it cancels the routing task
+        assert await inbox.take_poll(batch[:1], is_overloaded=True)
+    assert await services.redis.exists(JOURNAL)
 
 
 async def test_journal_contains_nothing_about_conversation(
@@ -210,7 +218,7 @@ async def test_former_leader_neither_overwrites_nor_deletes_the_batch_of_its_suc
     await inbox.recover()
     await crash_after_saving(playing.services, group.telegram, batch)
     of_successor = await redis.hgetall(JOURNAL)
-    assert await inbox.take(stale, may_defer=True)
+    assert await inbox.take_poll(stale)
     assert await inbox.take([])
     assert await redis.hgetall(JOURNAL) == of_successor
 
@@ -220,7 +228,7 @@ async def test_full_redis_postpones_new_batches_and_keeps_the_saved_one(
 ) -> None:
     newer = build_updates(group, group.owner, await playing.wrong())
     async with limit_memory(redis):
-        assert not await inbox.take(batch, may_defer=True)
+        assert not await inbox.take_poll(batch)
     await crash_after_saving(playing.services, group.telegram, batch)
     async with limit_memory(redis):
         assert not await inbox.take(newer)
@@ -235,7 +243,7 @@ async def test_batch_is_retried_after_redis_fails_during_routing(
 ) -> None:
     async with AsyncExitStack() as outage:
         async with lock_table(services.database, "players"):
-            assert await inbox.take(batch, may_defer=True)
+            assert await inbox.take_poll(batch)
             await outage.enter_async_context(limit_memory(redis))
         assert not await inbox.take([])
     assert await inbox.take([])
@@ -248,7 +256,7 @@ async def test_batch_goes_to_the_update_queue_while_the_database_hangs(
 ) -> None:
     monkeypatch.setattr("bot.telegram.inbound.typed_guesses._SQL_TIMEOUT_S", 0.05)
     async with lock_table(services.database, "players"):
-        assert await inbox.take(batch, may_defer=True)
+        assert await inbox.take_poll(batch)
         assert await inbox.take([])
     await handle_all(services, inbox)
     assert await score_all(services) == len(batch)
@@ -258,7 +266,7 @@ async def test_batch_is_not_acknowledged_until_replicas_have_it(
     inbox: Inbox, batch: list[Json]
 ) -> None:
     inbox._journal._replicas = 1
-    assert not await inbox.take(batch, may_defer=True)
+    assert not await inbox.take_poll(batch)
 
 
 @pytest.mark.provokes_bug
@@ -273,7 +281,7 @@ async def test_only_the_update_that_triggers_a_routing_bug_is_skipped(
         return build_job(envelope)
 
     monkeypatch.setattr(update_queue, "build_job", build_with_bug)
-    assert await inbox.take(commands, may_defer=True)
+    assert await inbox.take_poll(commands)
     assert await inbox.take([])
     assert await services.updates.count_jobs() == LARGE_BATCH - 1
     assert not await services.redis.exists(JOURNAL)
@@ -320,7 +328,7 @@ async def test_guess_is_timestamped_before_it_waits_for_the_previous_batch(
 ) -> None:
     newer = build_updates(group, group.owner, await playing.wrong())
     async with lock_table(playing.services.database, "players"):
-        assert await inbox.take(batch, may_defer=True)
+        assert await inbox.take_poll(batch)
         taking = asyncio.create_task(inbox.take(newer))
         await asyncio.sleep(0)  # let the task start
         pass_time(3_600_000)
