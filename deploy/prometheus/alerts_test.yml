@@ -17,6 +17,8 @@ tests:
       - {series: 'codemojex_webhook_up{job="wrong-address", instance="a"}', values: "0x40"}
       - {series: 'codemojex_webhook_up{job="wrong-address", instance="b"}', values: "0x40"}
       - {series: 'codemojex_updates_total{job="no-guess-accepted", outcome="postponed"}', values: "0+2x40"}
+      - {series: 'codemojex_polling_behind_seconds{job="outgrown"}', values: "0x18 1 61x20"}
+      - {series: 'codemojex_polling_behind_seconds{job="read-only"}', values: "0+60x40"}
       - {series: 'up{job="codemojex-bots-alone", instance="a"}', values: "1x40"}
       - {series: 'codemojex_activity_age_seconds{job="hung", part="polling"}', values: "0+60x40"}
       - {series: 'codemojex_longest_wait_seconds{job="too-few-workers", queue="cm"}', values: "0+60x40"}
@@ -37,6 +39,7 @@ tests:
           - {labels: '{alertname="CodemojexServerReadOnly", job="read-only"}', value: 1}
           - {labels: '{alertname="CodemojexWebhookFails", job="wrong-address"}', value: 1}
           - {labels: '{alertname="CodemojexUpdatesPostponed", job="no-guess-accepted"}', value: 1}
+          - {labels: '{alertname="CodemojexPollingBehind", job="outgrown"}', value: 1}
           - {labels: '{alertname="CodemojexNoWorker", job="codemojex-bots-alone"}', value: 1}
           - {labels: '{alertname="CodemojexNoWorker", job="hung"}', value: 1}
           - {labels: '{alertname="CodemojexLongWait", job="too-few-workers"}', value: 1}
@@ -60,6 +63,7 @@ tests:
       - {series: 'codemojex_webhook_up{job="one-late-bot", instance="a"}', values: "0x40"}
       - {series: 'codemojex_webhook_up{job="one-late-bot", instance="b"}', values: "1x40"}
       - {series: 'codemojex_updates_total{job="server-restarted", outcome="postponed"}', values: "0x17 9x23"}
+      - {series: 'codemojex_polling_behind_seconds{job="catching-up"}', values: "0x19 55 0x20"}
       - {series: 'codemojex_longest_wait_seconds{job="all-paused", queue="cm"}', values: "0+60x40"}
       - {series: 'codemojex_queue_paused{job="all-paused"}', values: "1x40"}
       - {series: 'codemojex_longest_wait_seconds{job="one-long-turn", queue="cm"}', values: "1x19 90 1x20"}

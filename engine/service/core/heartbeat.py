@@ -65,6 +65,7 @@ class HeartbeatRecord:
         reply_latency: Reply latencies of typed guesses from the last minute.
         rejections: Counts keyed by minutes since the Unix epoch, then by ``Rejection`` label.
         pending_at_telegram: The pending update count from Telegram. None without a webhook.
+        polling_behind_ms: For how long every poll has been full. 0 if the process isn't polling.
         webhook_refusal: The error message if Telegram rejected the webhook.
     """
 
@@ -76,6 +77,7 @@ class HeartbeatRecord:
     reply_latency: _ReportedLatencies = field(default_factory=dict)
     rejections: dict[str, dict[str, int]] = field(default_factory=dict)
     pending_at_telegram: int | None = None
+    polling_behind_ms: int = 0
     webhook_refusal: str | None = None
 
 
@@ -150,6 +152,8 @@ class Heartbeat:
         record.scoring_latency = self._scoring_latency.advance()
         record.reply_latency = self._reply_latency.advance()
         self._add_rejections(now_ms)
+        record.polling_behind_ms = self._metrics.polling_behind_ms
+        self._metrics.polling_behind_ms = 0
         minutes = _REJECTION_MINUTES if record.rejections else 1
         expires_ms = max([now_ms + minutes * _MINUTE_MS, *record.events.values()])
         text = json.dumps({key: getattr(record, name) for name, key in _JSON_KEYS.items()})
@@ -224,6 +228,7 @@ class Processes:
     reply_latency: LatencyByLoad = field(default_factory=LatencyByLoad)
     rejections: Counter[str] = field(default_factory=Counter)
     pending_at_telegram: int | None = None
+    polling_behind_ms: int = 0
     webhook_refusal: str | None = None
 
     def add(self, record: HeartbeatRecord, now_ms: int) -> None:
@@ -240,6 +245,8 @@ class Processes:
         self.reply_latency.add(record.reply_latency)
         if record.roles and record.pending_at_telegram is not None:
             self.pending_at_telegram = record.pending_at_telegram
+        if record.roles and now_ms - record.written_ms < 3 * BEAT_S * 1_000:  # it hasn't crashed
+            self.polling_behind_ms = max(self.polling_behind_ms, record.polling_behind_ms)
         if record.roles and record.webhook_refusal is not None:
             self.webhook_refusal = record.webhook_refusal
 

@@ -89,6 +89,7 @@ def test_dashboard_queries_are_valid(tmp_path: Path) -> None:
     [
         ("CodemojexLongWait", "codemojex_longest_wait_seconds"),
         ("CodemojexMessagesLate", "codemojex_oldest_message_seconds"),
+        ("CodemojexPollingBehind", "codemojex_polling_behind_seconds"),
         ("CodemojexRoomBehind", "codemojex_oldest_job_seconds"),
     ],
 )

@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 from engine import redis_keys
 from engine.service.core.context import Services
+from engine.service.core.heartbeat import HeartbeatRecord, Processes
 from engine.service.core.metrics import Rejection, RoomLoad
 from tests.support.services import report_process
 
@@ -46,3 +47,11 @@ async def test_heartbeats_from_older_and_newer_versions_are_readable(services: S
     assert processes.roles == {"worker": 1}
     assert processes.scoring_latency == {"quiet": {20: 3}, "backlogged": {}}
     assert processes.reply_latency == {"quiet": {}, "backlogged": {}}
+
+
+def test_polling_delay_of_a_crashed_process_is_forgotten_after_three_heartbeats() -> None:
+    record = HeartbeatRecord(["bot"], written_ms=0, polling_behind_ms=90_000)
+    for now_ms, behind_ms in [(14_999, 90_000), (15_000, 0)]:
+        processes = Processes()
+        processes.add(record, now_ms)
+        assert processes.polling_behind_ms == behind_ms
