@@ -23,12 +23,14 @@ class UpdateQueue:
         next_id: the id of the next update; after an idle week Telegram picks a random one.
         webhook: where updates are posted to, if the bot wants that.
         on_delivery: called with each update when a poll returns it or its post begins.
+        on_poll: called with the updates that a poll returns, and the limit that it asked for.
     """
 
     def __init__(self) -> None:
         self.next_id = next(ids)
         self.webhook: Webhook | None = None
         self.on_delivery: Callable[[Json], None] = lambda _: None
+        self.on_poll: Callable[[list[Json], int], None] = lambda *_: None
         self._updates: dict[int, Json] = {}
         self._kinds: frozenset[str] = frozenset()
         self._waiting_poll: asyncio.Future[None] | None = None
@@ -82,6 +84,7 @@ class UpdateQueue:
         updates = list(islice(self._updates.values(), limit))
         for update in updates:
             self.report_delivery(update)
+        self.on_poll(updates, limit)
         return updates
 
     def report_delivery(self, update: Json) -> None:

@@ -2,7 +2,8 @@ import asyncio
 
 import pytest
 
-from loadtest.chats import Deliveries, Room
+from loadtest.chats import Deliveries, FullPolls, Room
+from loadtest.measurements import Overload
 from loadtest.observer import open_observer
 from loadtest.options import parse_options
 from loadtest.simulator import Simulator
@@ -26,6 +27,15 @@ async def test_delivery_time_is_recorded_at_first_poll_that_returns_the_update()
     delivered_s = delivery.result()
     await telegram.updates.poll(0, limit=100, timeout_ms=0)
     assert delivery.result() == delivered_s
+
+
+def test_overload_needs_over_2000_distinct_updates_in_consecutive_full_polls() -> None:
+    polls = FullPolls()
+    first_ids = [*range(0, 2_000, 100), None, *range(2_000, 4_000, 100), 3_900, 4_000, None, None]
+    for at_s, first_id in enumerate(first_ids):
+        update_ids = [] if first_id is None else range(first_id, first_id + 100)
+        polls.record([{"update_id": each} for each in update_ids], limit=100, at_s=at_s)
+    assert polls.overload == Overload(started_s=21, may_shed_s=42, caught_up_s=43)
 
 
 @pytest.mark.slow
