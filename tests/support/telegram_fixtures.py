@@ -54,7 +54,7 @@ def run_bot(
     # Publishing the menus in all languages takes 60 calls.
     only_english = {ENGLISH: TRANSLATIONS[ENGLISH]}
     monkeypatch.setattr("bot.telegram.client.profile.TRANSLATIONS", only_english)
-    monkeypatch.setattr("bot.telegram.inbound.update_mode._TRIAL_POLL_S", 0)
+    monkeypatch.setattr("bot.telegram.inbound.receiving.update_mode._TRIAL_POLL_S", 0)
     with_fixed_seed = partial(startup.open_services, rng_for=random.Random)
     monkeypatch.setattr(startup, "open_services", with_fixed_seed)
 

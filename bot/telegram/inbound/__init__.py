@@ -1,1 +1,10 @@
-"""Receives and handles Telegram updates."""
+"""Everything between Telegram and the game.
+
+An update passes through three stages:
+
+1. ``receiving`` gets it from Telegram.
+2. ``routing`` stores it in a queue. A valid typed guess goes straight to the score worker.
+3. ``handling`` runs the queued button presses and commands.
+
+All stages read updates with ``parsing``.
+"""

@@ -2,7 +2,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from bot.telegram.inbound.inbox import Inbox
+from bot.telegram.inbound.routing.inbox import Inbox
 from engine.service.core.context import Services
 from testbed.fake_telegram import Chat, FakeTelegram
 from testbed.room import Room

@@ -1,0 +1,225 @@
+"""The update worker, which handles chats concurrently and each sender's updates in order.
+
+Within a batch, the updates of a chat run in arrival order. Batches are filled round-robin by
+sender, so an update can overtake an earlier one from another sender.
+
+Admin commands such as ``/pause`` use a separate priority group for each chat, so they bypass the
+chat backlog. They are queued there unless the sender is known not to be an admin.
+``UpdateProcessor`` passes commands to ``bot/dispatcher.py``, and ``bot/commands.py`` defines them.
+
+If Redis runs out of memory while an update is being handled, the update is dropped. Retrying it
+would block the backlog behind it, so the memory would never be freed. As a result, a draft guess
+can lose its first button presses but keep the later ones.
+"""
+
+import asyncio
+import json
+from collections import defaultdict
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from contextlib import asynccontextmanager
+from itertools import groupby
+from typing import Final
+
+from cachetools import TTLCache
+from redis.exceptions import OutOfMemoryError
+
+from bot.telegram.client.admins import ChatAdmins
+from bot.telegram.inbound.handling.handlers import UpdateProcessor
+from bot.telegram.inbound.parsing.envelopes import Envelope, read_envelope
+from bot.telegram.inbound.routing.refusals import RefusedUpdates
+from bot.telegram.inbound.routing.update_queue import build_job
+from engine.lanes import BatchWorker, Job, PartitionWorkers, Record, State, WorkerOptions
+from engine.retries import UnreachableError
+from engine.service.core import errors, requests, updates
+from engine.service.core.context import Services
+from engine.service.core.metrics import Rejection
+
+_OPTIONS: Final = WorkerOptions(
+    # A chat that waits for a command slot occupies a worker slot too. Button presses and admin
+    # commands can overtake a burst of commands only if the worker can claim the whole burst.
+    concurrency=10_000,
+    lease_ms=4_000,
+    grace_ms=1_000,
+    linger_ms=60,  # halves quiet-room latency during a flood of button presses
+    timeout_ms=None,
+)
+"""After a crash, updates are reclaimed once ``lease_ms`` expires.
+
+Handlers have no timeout, because they may have to wait until an outage ends.
+"""
+_HOLD_PER_UPDATE_MS: Final = 20
+"""Delay per handled update, which throttles a flooding chat to about 50 updates per second."""
+_MAX_HOLD_MS: Final = 500
+_MAX_ADMIN_COMMANDS: Final = 100
+"""Maximum admin commands per chat to sort by arrival. Beyond this, the order is round-robin."""
+
+
+class UpdateWorker(PartitionWorkers):
+    """Handles queued button presses and commands.
+
+    Each queue group is handled by one task at a time across all processes. Chats for which
+    ``is_flooding`` returns True are throttled, which leaves this process enough CPU time to poll
+    for updates from other chats.
+    """
+
+    def __init__(
+        self,
+        services: Services,
+        processor: UpdateProcessor,
+        admins: ChatAdmins,
+        is_flooding: Callable[[int], bool] = lambda _: False,
+    ) -> None:
+        super().__init__(
+            BatchWorker(
+                lanes,
+                self._handle_group,
+                _OPTIONS,
+                batch=updates.BATCH,
+                is_per_group=True,
+                is_transient=errors.is_transient,
+                check_servers=services.check_servers,
+            )
+            for lanes in services.updates.queues
+        )
+        self._services = services
+        self._processor = processor
+        self._admins = admins
+        self._is_flooding = is_flooding
+        self._refused = RefusedUpdates(services)
+        self._handled = TTLCache[str, None](10_000, ttl=600)
+        """Job IDs of recently handled updates, so that a retried batch doesn't repeat them."""
+
+    async def _handle_group(self, jobs: list[Job]) -> None:
+        if updates.is_urgent(jobs[0].group):
+            await self._handle_urgent_group(jobs)
+            return
+        envelopes = _read_in_order(jobs)
+        if self._is_flooding(envelopes[0].tg_chat_id):
+            await self._delay_next_visit(jobs)
+        async with self._removing_handled_after_error(jobs):
+            await self._handle_chat(envelopes)
+
+    async def _delay_next_visit(self, jobs: Sequence[Job]) -> None:
+        """Throttle a chat by delaying its next batch.
+
+        The delay is only set when a batch is handled, so it can't accumulate and starve the chat.
+        """
+        group = jobs[0].group
+        hold_ms = min(len(jobs) * _HOLD_PER_UPDATE_MS, _MAX_HOLD_MS)
+        await self._services.updates.of(group).hold(group, hold_ms)
+
+    @asynccontextmanager
+    async def _removing_handled_after_error(
+        self, claimed: Sequence[Job], waiting: Sequence[Record] = ()
+    ) -> AsyncIterator[None]:
+        """On an exception, remove the jobs already handled, so that only the rest are retried."""
+        try:
+            yield
+        except Exception:
+            lanes = self._services.updates.of(claimed[0].group)
+            await lanes.drain_by_id(job.id for job in waiting if job.id in self._handled)
+            await lanes.complete(job for job in claimed if job.id in self._handled)
+            raise
+
+    async def _handle_urgent_group(self, claimed: list[Job]) -> None:
+        """Handle the claimed admin commands together with those still queued for the chat.
+
+        Jobs are claimed round-robin by sender, but commands from different admins must run in
+        arrival order. Reading unclaimed jobs is safe because this worker has exclusive access to
+        the group.
+        """
+        group = claimed[0].group
+        lanes = self._services.updates.of(group)
+        waiting = await lanes.inspector.browse(
+            State.WAITING, group, _MAX_ADMIN_COMMANDS - len(claimed)
+        )
+        async with self._removing_handled_after_error(claimed, waiting):
+            postponed = await self._handle_admin_commands(_read_in_order([*claimed, *waiting]))
+        kept_ids = {command.urgent_job_id for command in postponed}
+        await lanes.drain_by_id(job.id for job in waiting if job.id not in kept_ids)
+        await lanes.release(job for job in claimed if job.id in kept_ids)
+
+    async def _handle_admin_commands(self, commands: Sequence[Envelope]) -> list[Envelope]:
+        """Run commands from admins in order, and move those from non-admins to the backlog.
+
+        Return the commands that were postponed.
+        """
+        tg_sender_ids = {command.tg_sender_id for command in commands}
+        non_admin_ids = await self._admins.find_non_admins(commands[0].tg_chat_id, tg_sender_ids)
+        of_admins = [each for each in commands if each.tg_sender_id not in non_admin_ids]
+        of_members = [each for each in commands if each.tg_sender_id in non_admin_ids]
+        if of_members and len(commands) == _MAX_ADMIN_COMMANDS:
+            # The batch is full, so an earlier command from an admin may still be in the queue.
+            await self._move_to_backlog(of_members)
+            return of_admins
+        for command in of_admins:
+            await self._handle_once(command)
+            # Store the idempotency key even if the command was rejected. Otherwise a redelivered
+            # /resume could end a later pause.
+            await requests.mark_processed(self._services, command.request_id)
+            self._handled[command.urgent_job_id] = None
+        await self._move_to_backlog(of_members)
+        return []
+
+    async def _move_to_backlog(self, envelopes: Sequence[Envelope]) -> None:
+        try:
+            stored = await self._services.updates.enqueue_many(map(build_job, envelopes))
+        except OutOfMemoryError:
+            self._refused.report(envelopes, Rejection.REDIS_FULL)
+        else:
+            refused = [each for each in envelopes if each.job_id not in stored]
+            self._refused.report(refused, Rejection.INBOX_FULL)
+
+    async def _handle_chat(self, envelopes: Sequence[Envelope]) -> None:
+        """Handle updates from one chat in order.
+
+        Consecutive button presses from different players run concurrently.
+        """
+        for sequences in _split_into_steps(envelopes):
+            handling = [self._handle_in_order(each) for each in sequences]
+            for error in await asyncio.gather(*handling, return_exceptions=True):
+                if error is not None:
+                    raise error
+
+    async def _handle_in_order(self, envelopes: Sequence[Envelope]) -> None:
+        for envelope in envelopes:
+            await self._handle_once(envelope)
+
+    async def _handle_once(self, envelope: Envelope) -> None:
+        job_id = envelope.job_id
+        if job_id in self._handled:
+            return
+        try:
+            await self._process(envelope)
+        except OutOfMemoryError:
+            self._refused.report([envelope], Rejection.REDIS_FULL)
+        self._handled[job_id] = None
+
+    async def _process(self, envelope: Envelope) -> None:
+        if not envelope.needs_command_slot:
+            await self._processor.process(envelope.update)
+            return
+        async with self._services.command_slots.acquire(envelope.tg_chat_id):
+            if self.is_outage:  # fail fast instead of letting each command time out
+                raise UnreachableError("Redis or the database is unavailable")
+            await self._processor.process(envelope.update)
+
+
+def _read_in_order(jobs: Iterable[Job | Record]) -> list[Envelope]:
+    """Decode the updates in the jobs and return them in arrival order."""
+    in_order = sorted(jobs, key=lambda job: job.seq)
+    return [read_envelope(json.loads(job.payload)) for job in in_order]
+
+
+def _split_into_steps(envelopes: Sequence[Envelope]) -> Iterator[Iterable[list[Envelope]]]:
+    """Split the updates from one chat into steps that must run sequentially.
+
+    Consecutive button presses form a step with one list per player, and those lists can run
+    concurrently. Consecutive updates of other types form a step with a single list.
+    """
+    for is_press, adjacent in groupby(envelopes, key=lambda envelope: envelope.is_press):
+        sequences: dict[int | None, list[Envelope]] = defaultdict(list)
+        for envelope in adjacent:
+            tg_presser_id = envelope.tg_sender_id if is_press else None
+            sequences[tg_presser_id].append(envelope)
+        yield sequences.values()

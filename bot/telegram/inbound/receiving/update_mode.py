@@ -1,0 +1,190 @@
+"""Coordinates switching between long polling and a webhook.
+
+A bot token can use either polling or a single webhook. Our webhook URL ends with the installation
+ID, so we can recognize it even if the host changes.
+"""
+
+import asyncio
+import time
+from contextlib import suppress
+from functools import partial
+from typing import Final
+from urllib.parse import urlsplit
+
+from telegram import Bot
+from telegram.error import Conflict, NetworkError, TelegramError
+
+from bot.errors import ExitCode, OtherPollerError, ProgramError
+from bot.settings import Settings
+from bot.telegram.client.retries import attempt_call, retry_telegram
+from bot.telegram.inbound.receiving.polling_lock import PollingLock
+from engine import redis_keys
+from engine.lanes import REDIS_ERRORS, RedisClient, write_even_if_full
+from engine.service.core import heartbeat
+
+PATH: Final = "/telegram"
+_LEASE_MS: Final = 30_000
+_TRIAL_POLL_S: Final = 1
+"""Timeout of a probe poll, long enough for an interrupted poller to reconnect."""
+_MAX_TRIAL_POLLS: Final = 3
+_MAX_CHANGES: Final = 2
+"""Maximum webhook changes per ``_CHANGE_WINDOW_S`` before the process exits.
+
+The change at startup counts, so the newer of two competing processes exits first.
+"""
+_CHANGE_WINDOW_S: Final = 120
+
+
+class ForeignWebhookError(ProgramError):
+    """Raised when the bot's webhook points to another installation."""
+
+    def __init__(self, url: str) -> None:
+        host = urlsplit(url).hostname  # the rest of the URL may hold a secret
+        super().__init__(
+            f"Telegram sends this bot's updates to another installation, at {host}; for a test, "
+            "get another token from @BotFather. To move the bot here, stop that installation, run "
+            "`codemojex delete-webhook` with the same TELEGRAM_TOKEN, and start again",
+            ExitCode.OTHER_INSTALLATION,
+        )
+
+
+class WebhookUrls:
+    """Builds and recognizes the webhook URLs of this installation.
+
+    Attributes:
+        wanted: The URL that this process is configured to use, or an empty string for polling.
+    """
+
+    def __init__(self, settings: Settings, installation_id: str) -> None:
+        self._suffix = f"{PATH}?installation={installation_id}"
+        self.wanted = f"{settings.public_url}{self._suffix}" if settings.public_url else ""
+
+    def is_foreign(self, url: str) -> bool:
+        """Return whether ``url`` is a webhook of another installation. The host is ignored."""
+        return bool(url) and not url.endswith(self._suffix)
+
+
+class UpdateMode:
+    """Decides when this process may switch Telegram to its configured mode, polling or webhook.
+
+    At startup, a process overrides any mode set by the same installation. After that, it restores
+    its own mode only if no other process is using the current one, so a rolling deploy converges on
+    the new settings. After a rollback, updates are delayed by up to 40 s, until the lease on the
+    abandoned webhook expires.
+    """
+
+    def __init__(self, urls: WebhookUrls, bot: Bot, redis: RedisClient) -> None:
+        self.urls = urls
+        self.is_starting = True
+        self._bot = bot
+        self._redis = redis
+        self._changed_at: list[float] = []
+
+    async def refuse_other_receiver(self, polling_lock: PollingLock, stop: asyncio.Event) -> None:
+        """Check that no other installation is receiving updates, without acknowledging any.
+
+        Raises:
+            ProgramError: If another installation is polling or has set a webhook.
+        """
+        check = partial(self._check_receivers, polling_lock)
+        await retry_telegram("telegram_unavailable", stop)(attempt_call, check, stop)
+
+    async def has_foreign_webhook(self) -> bool:
+        """Return whether another installation has set the webhook, or False if the call fails."""
+        try:
+            info = await self._bot.get_webhook_info()
+        except TelegramError:
+            return False
+        return self.urls.is_foreign(info.url)
+
+    async def _check_receivers(self, polling_lock: PollingLock) -> None:
+        info = await self._bot.get_webhook_info()
+        self._refuse_foreign(info.url)
+        if info.url:
+            return
+        # The lock stops our other processes from interrupting the probe. If Redis can't grant it,
+        # for example because it is out of memory, the probe is skipped.
+        with suppress(*REDIS_ERRORS):
+            # Another process may be running its own probe. We can't see its result, so wait.
+            if await polling_lock.try_hold(wait_s=_MAX_TRIAL_POLLS * _TRIAL_POLL_S):
+                async with polling_lock.keep_renewed():
+                    await self._refuse_other_poller(polling_lock)
+
+    async def _refuse_other_poller(self, polling_lock: PollingLock) -> None:
+        """Raise ``OtherPollerError`` if another program is polling."""
+        if not await self._detect_conflict(polling_lock):
+            return
+        # If one of our own processes has stalled, its last poll may have caused that conflict.
+        processes = await heartbeat.read_processes(self._redis)
+        if processes.roles["bot"] <= 1 or await self._detect_conflict(polling_lock):
+            raise OtherPollerError
+
+    async def _detect_conflict(self, polling_lock: PollingLock) -> bool:
+        """Probe with getUpdates. Return True if it is interrupted although we hold the lock.
+
+        Our request interrupts the other poller, whose next request then interrupts ours with a
+        conflict error. A slow poller may reconnect too late to be detected here, in which case one
+        of the two processes exits later.
+        """
+        fields = {"limit": 1, "timeout": _TRIAL_POLL_S}
+        try:
+            for _ in range(_MAX_TRIAL_POLLS):  # a pending update makes the probe return early
+                if not await polling_lock.is_held():
+                    break
+                if not await self._bot.do_api_request("getupdates", fields):
+                    break
+        except Conflict as error:
+            if is_other_poller(error):
+                return await polling_lock.is_held()
+            raise  # a webhook was just set, which the retry will detect
+        except NetworkError:
+            pass  # start anyway, so that the health checks can report failing polls
+        return False
+
+    async def needs_change(self, current_url: str) -> bool:
+        """Return whether this process should set or delete the webhook, given the current URL.
+
+        Raises:
+            ProgramError: If the webhook belongs to another installation, or another program keeps
+                changing it.
+        """
+        self._refuse_foreign(current_url)
+        if current_url == self.urls.wanted:
+            return False
+        if self.is_starting:
+            return True
+        if await self._is_used_by_other_bot(current_url):
+            return False
+        if self._count_recent_changes() >= _MAX_CHANGES:
+            raise ProgramError(
+                "another program with this token keeps changing the webhook; stop it, or get a new "
+                "token with /revoke at @BotFather, and start again",
+                ExitCode.OTHER_INSTALLATION,
+            )
+        return True
+
+    def record_change(self) -> None:
+        """Record a webhook change. Frequent changes indicate another program using the token."""
+        self._changed_at.append(time.monotonic())
+
+    async def renew_lease(self) -> None:
+        """Renew the Redis lease that tells other bot processes that this webhook is in use."""
+        key = redis_keys.webhook_lease(self.urls.wanted)
+        await write_even_if_full(self._redis, "SET", key, "", "PX", _LEASE_MS)
+
+    def _refuse_foreign(self, url: str) -> None:
+        if self.urls.is_foreign(url):
+            raise ForeignWebhookError(url)
+
+    async def _is_used_by_other_bot(self, url: str) -> bool:
+        key = redis_keys.webhook_lease(url) if url else redis_keys.POLLING_LOCK
+        return bool(await self._redis.exists(key))
+
+    def _count_recent_changes(self) -> int:
+        oldest = time.monotonic() - _CHANGE_WINDOW_S
+        return sum(changed_at > oldest for changed_at in self._changed_at)
+
+
+def is_other_poller(error: Conflict) -> bool:
+    """Return whether a conflict error was caused by another poller rather than a webhook."""
+    return "other getUpdates" in error.message

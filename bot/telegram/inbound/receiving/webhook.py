@@ -1,0 +1,186 @@
+"""Receives updates by webhook: https://core.telegram.org/bots/api#setwebhook.
+
+Telegram posts each chat's updates in order, and retries for a day until it gets a 2xx.
+"""
+
+import asyncio
+import hmac
+import json
+import time
+from typing import Final
+
+import structlog
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+from telegram import Bot, WebhookInfo
+from telegram.error import BadRequest
+
+from bot.bodies import read_body
+from bot.errors import ProgramError
+from bot.settings import Settings
+from bot.telegram.client.api import Json
+from bot.telegram.client.retries import attempt_call, retry_telegram
+from bot.telegram.inbound.parsing import sanitizer
+from bot.telegram.inbound.receiving.update_mode import UpdateMode
+from bot.telegram.inbound.routing.inbox import Inbox
+from engine.batcher import Batcher
+from engine.retries import log_outage
+from engine.service.core.context import Services
+from engine.service.core.metrics import Rejection
+from engine.service.core.tasks import repeat
+
+_CONNECTIONS: Final = 100
+_RETRY_AFTER: Final = {"Retry-After": "2"}
+"""Response header that asks Telegram to retry the update soon.
+
+Without it, Telegram's backoff grows to two minutes, which delays recovery after an outage. That
+delay still occurs if the reverse proxy fails, because the proxy doesn't send this header.
+"""
+_CHECK_S: Final = 10
+
+_log = structlog.get_logger(__name__)
+
+
+class Webhook:
+    """The webhook endpoint.
+
+    Attributes:
+        problem: The reason why Telegram can't deliver updates, or None if the webhook is healthy.
+        accepted: An event that is set once Telegram has accepted the webhook.
+    """
+
+    def __init__(
+        self,
+        settings: Settings,
+        services: Services,
+        bot: Bot,
+        inbox: Inbox,
+        update_mode: UpdateMode,
+        *,
+        check_s: float | None = None,
+    ) -> None:
+        self._check_s = check_s or _CHECK_S
+        self._update_mode = update_mode
+        self._url = update_mode.urls.wanted
+        self._secret = settings.webhook_secret
+        self._bot = bot
+        self._inbox = inbox
+        self._take = Batcher(self._take_together, _CONNECTIONS)
+        self._services = services
+        self._record = services.heartbeat.record
+        self._arrived_at = 0.0  # Unix time of the last update
+        self.problem: str | None = "is not set yet"
+        self.accepted = asyncio.Event()
+
+    async def answer_post(self, request: Request) -> Response:
+        """Handle a webhook request.
+
+        Respond with 200 if the update was stored or deliberately dropped. An error status makes
+        Telegram retry it.
+        """
+        # Check the secret before reading the body.
+        shown = request.headers.get("x-telegram-bot-api-secret-token", "")
+        if not hmac.compare_digest(shown.encode(), self._secret.encode()):
+            self._services.metrics.count_rejection(Rejection.BAD_CREDENTIALS)
+            return Response(status_code=403)
+        self._arrived_at = time.time()
+        try:
+            body = await read_body(request)
+        except HTTPException as error:
+            return Response(status_code=error.status_code, headers=_RETRY_AFTER)
+        try:
+            update = sanitizer.sanitize_update(json.loads(body), self._bot.username)
+        except (ValueError, AttributeError, RecursionError):  # not a JSON object
+            _log.warning("unreadable_update", size=len(body))
+            return Response()  # an error status would make Telegram retry for a day
+        if not await self._take(update):
+            return Response(status_code=503, headers=_RETRY_AFTER)
+        return Response()
+
+    async def _take_together(self, updates: list[Json]) -> list[bool]:
+        if not await self._inbox.is_accepting():
+            return [False] * len(updates)
+        is_stored = await self._inbox.take(updates)
+        return [is_stored] * len(updates)
+
+    async def run(self, stop: asyncio.Event) -> None:
+        """Keep the webhook registered and monitor its delivery status until ``stop`` is set.
+
+        Raises:
+            ProgramError: If Telegram rejects the token, or another installation is using it.
+        """
+        await self._check_with_retries(stop)
+        await repeat(self._check_with_retries, self._check_s, stop, stop, fatal=ProgramError)
+
+    async def _check_with_retries(self, stop: asyncio.Event) -> None:
+        retry = retry_telegram("webhook_failed", stop)
+        await retry(attempt_call, self._check, stop)
+
+    async def _check(self) -> None:
+        """Register the webhook if needed, and record pending updates and delivery errors."""
+        await self._update_mode.renew_lease()
+        info = await self._bot.get_webhook_info()
+        needs_change = await self._update_mode.needs_change(info.url)
+        if self._update_mode.is_starting:
+            await self._start(info)
+        else:
+            self._record_delivery(info, needs_change=needs_change)
+            if needs_change:
+                await self._set_webhook()
+        if needs_change:
+            self._update_mode.record_change()
+
+    async def _start(self, info: WebhookInfo) -> None:
+        """Set the webhook at startup, even if it is already set: the secret may have changed."""
+        if info.url == self._url and self._find_error(info):
+            # Repeating setWebhook doesn't reset Telegram's backoff of up to two minutes. Deleting
+            # the webhook does, and pending updates are preserved.
+            await self._bot.delete_webhook()
+        await self._set_webhook()
+        self._update_mode.is_starting = False
+        self.problem = None
+        self.accepted.set()
+
+    def _record_delivery(self, info: WebhookInfo, *, needs_change: bool) -> None:
+        waiting = info.pending_update_count
+        problem = None
+        if info.url == self._url:
+            problem = self._find_error(info)
+        elif needs_change:
+            problem = "another program has changed the webhook; stop other programs with this token"
+        if problem not in {None, self.problem}:
+            _log.error("updates_undelivered", url=self._url, waiting=waiting, error=problem)
+        self.problem = problem
+        self._record.pending_at_telegram = waiting
+
+    async def _set_webhook(self) -> None:
+        """Register the webhook. If Telegram rejects it, record the reason and re-raise.
+
+        The caller retries, because Telegram also rejects hosts that it can't resolve yet.
+        """
+        try:
+            await self._bot.set_webhook(
+                self._url,
+                secret_token=self._secret,
+                max_connections=_CONNECTIONS,
+                allowed_updates=sanitizer.ALLOWED_UPDATES,
+            )
+        except BadRequest as error:
+            self.problem = (
+                f"Telegram rejected the webhook {self._url} ({error.message}); correct "
+                "CODEMOJEX_PUBLIC_URL, or unset it to use polling"
+            )
+            log_outage("webhook_refused", error=self.problem)
+            self._record.webhook_refusal = self.problem
+            raise
+        self._record.webhook_refusal = None
+        _log.info("webhook_set")
+
+    def _find_error(self, info: WebhookInfo) -> str | None:
+        """Return the last delivery error, if updates are pending and none has arrived since."""
+        if not info.pending_update_count or info.last_error_date is None:
+            return None
+        if info.last_error_date.timestamp() < self._arrived_at:
+            return None
+        return info.last_error_message

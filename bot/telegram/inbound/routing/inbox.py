@@ -1,0 +1,97 @@
+"""Stores updates from polling or the webhook before they are acknowledged to Telegram."""
+
+import math
+from collections.abc import Awaitable, Sequence
+from typing import Final, Literal
+
+from async_lru import alru_cache
+
+from bot.telegram.client.api import Json
+from bot.telegram.inbound.parsing.envelopes import Kind, read_envelope
+from bot.telegram.inbound.routing.journal import Journal
+from bot.telegram.inbound.routing.router import Router
+from engine import retries
+from engine.lanes import REDIS_ERRORS, PartitionWorkers
+from engine.service.core import errors
+from engine.service.core.context import Services
+from engine.service.core.updates import TOTAL_CAP
+
+LARGE_BATCH: Final = 50
+"""Minimum number of updates for which the journal is worth its two extra Redis writes.
+
+Conversation doesn't count, because routing it takes almost no time.
+"""
+
+
+class Inbox:
+    """Stores batches of incoming updates. Check ``is_accepting`` before fetching a batch."""
+
+    def __init__(
+        self, services: Services, router: Router, journal: Journal, worker: PartitionWorkers
+    ) -> None:
+        self._services = services
+        self._router = router
+        self._journal = journal
+        self._worker = worker
+        self._count_updates = alru_cache(ttl=1)(services.updates.count_jobs)
+
+    async def is_accepting(self) -> bool:
+        """Return False if Redis or the database is unavailable, or the update queue is full."""
+        if self._worker.is_outage:
+            return self._postpone("Redis or the database is unavailable; see worker_waits")
+        try:
+            depth = await self._count_updates()
+        except REDIS_ERRORS as error:
+            return self._postpone(errors.describe_error(error))
+        if depth >= TOTAL_CAP:
+            return self._postpone(f"update queue is full ({TOTAL_CAP:,}); see `codemojex rooms`")
+        return True
+
+    async def take(self, updates: Sequence[Json]) -> bool:
+        """Store a batch of sanitized updates, subject to the per-chat limits. Idempotent.
+
+        Return True if the batch can be acknowledged, or False if Telegram must redeliver it.
+        """
+        return await self._attempt(self._store(updates, min_journaled=math.inf))
+
+    async def take_poll(self, updates: Sequence[Json], *, is_overloaded: bool = False) -> bool:
+        """Like ``take``, but save a large batch in the journal and route it in the background.
+
+        The next call waits for that, so batches stay in order. Set ``is_overloaded`` if the poll
+        was full and partly shed. Fetching is then urgent, so a batch of any size is journaled.
+        """
+        min_journaled = 1 if is_overloaded else LARGE_BATCH
+        return await self._attempt(self._store(updates, min_journaled))
+
+    async def recover(self) -> None:
+        """Route everything in the journal. During an outage, the next ``take`` does so instead."""
+        self._journal.needs_replay = True
+        await self._attempt(self._journal.flush())
+
+    async def _store(self, updates: Sequence[Json], min_journaled: float) -> None:
+        now_ms = self._services.clock.now_ms()
+        envelopes = [read_envelope(update, now_ms) for update in updates]
+        await self._journal.flush()
+        envelopes = self._journal.drop_replayed(envelopes)
+        for_game = [each for each in envelopes if each.kind is not Kind.CHATTER]
+        if len(for_game) < min_journaled:
+            await self._router.route(envelopes)
+            return
+        chatter = [each for each in envelopes if each.kind is Kind.CHATTER]
+        self._router.record_chatter(chatter)  # conversation must stay out of the journal
+        await self._journal.save_and_route(for_game)
+
+    async def _attempt(self, step: Awaitable[None]) -> bool:
+        """Await a step, and return False if it fails because of an outage."""
+        try:
+            await step
+        except Exception as error:
+            if not errors.is_server_error(error):
+                raise
+            return self._postpone(errors.describe_error(error))
+        return True
+
+    def _postpone(self, reason: str) -> Literal[False]:
+        retries.log_outage("update_postponed", error=reason)
+        self._services.metrics.updates.labels("postponed").inc()
+        return False

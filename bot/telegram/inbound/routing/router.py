@@ -1,0 +1,59 @@
+"""Routes incoming updates to the queues.
+
+Each update takes one of three paths:
+
+- Valid typed guesses take a fast path directly into the scoring queue.
+- Ordinary conversation ("chatter") is not queued. Only its message IDs are recorded.
+- Everything else, including button presses, commands and invalid guesses, goes into the update
+  queue for ``UpdateWorker``.
+
+If a chat has reached its queue limit, its new updates are dropped and the chat is notified.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Sequence
+
+from bot.telegram.client.admins import ChatAdmins
+from bot.telegram.client.boards import RecentMessages
+from bot.telegram.inbound.parsing.envelopes import Envelope
+from bot.telegram.inbound.parsing.senders import locate_message
+from bot.telegram.inbound.routing.typed_guesses import TypedGuesses
+from bot.telegram.inbound.routing.update_queue import UpdateQueue
+from engine.service.core.context import Outcome, Services
+from engine.service.core.updates import CHAT_CAP, REFUSED_GUESSES_CAP
+from engine.service.play.intake import GuessIntake
+from engine.service.play.validation import Triage
+
+
+class Router:
+    """Enqueues batches of updates. It is idempotent, and makes no Bot API calls."""
+
+    def __init__(self, services: Services, admins: ChatAdmins) -> None:
+        self._services = services
+        self._typed_guesses = TypedGuesses(GuessIntake(services))
+        self._queue = UpdateQueue(services, admins)
+        self._recent_messages = RecentMessages(services.redis)
+
+    async def route(self, envelopes: Sequence[Envelope]) -> None:
+        """Enqueue valid guesses for scoring, and other game updates for ``UpdateWorker``."""
+        by_triage = await self._typed_guesses.submit(envelopes)
+        self._services.metrics.updates.labels(Outcome.ACCEPTED).inc(len(by_triage[Triage.ACCEPTED]))
+        self.record_chatter(by_triage[Triage.CHATTER])
+        await self._queue.enqueue(by_triage[Triage.NEEDS_HANDLER], CHAT_CAP)
+        await self._queue.enqueue(by_triage[Triage.NEEDS_REFUSAL], REFUSED_GUESSES_CAP)
+
+    def record_chatter(self, envelopes: Sequence[Envelope]) -> None:
+        """Record message IDs in the background, to track how far the board has scrolled up."""
+        if envelopes:
+            self._services.background.spawn(self._record_chatter(envelopes))
+
+    async def _record_chatter(self, envelopes: Sequence[Envelope]) -> None:
+        self._services.metrics.updates.labels(Outcome.IGNORED).inc(len(envelopes))
+        message_ids = defaultdict(list)
+        for envelope in envelopes:
+            if "message_id" in envelope.content:
+                location = locate_message(envelope.content)
+                message_ids[location].append(envelope.content["message_id"])
+        record = self._recent_messages.record
+        await asyncio.gather(*(record(location, ids) for location, ids in message_ids.items()))

@@ -1,0 +1,92 @@
+"""Fast path that adds valid typed guesses directly to the scoring queue.
+
+It bypasses the update queue and python-telegram-bot's parsing, which reduces the CPU time to accept
+a guess from 1.3-3.4 ms to 0.2-0.4 ms.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Final
+
+from cachetools import TTLCache
+
+from bot.telegram.inbound.parsing.envelopes import Envelope, Kind
+from bot.telegram.inbound.parsing.senders import read_typed_text
+from engine.game.model import ChatLocation
+from engine.service.core import errors
+from engine.service.play.intake import GuessIntake
+from engine.service.play.validation import Triage, TypedText
+
+_SQL_TIMEOUT_S: Final = 1
+"""Fast path timeout. Guesses then fall back to the update queue, to unblock the next batch."""
+
+
+class TypedGuesses:
+    """Enqueues the valid guesses in a batch of updates, falling back to handlers on any error."""
+
+    def __init__(self, intake: GuessIntake) -> None:
+        self._intake = intake
+        self._former_tg_chat_ids = TTLCache[int, int](10_000, ttl=60)
+        """Maps new supergroup IDs to the old chat IDs, which rooms use until they are migrated."""
+
+    async def submit(self, envelopes: Sequence[Envelope]) -> defaultdict[Triage, list[Envelope]]:
+        """Enqueue the valid guesses, and return all updates grouped by ``Triage`` result."""
+        self._remember_former_chats(envelopes)
+        results = await self._try_submitting([each for each in envelopes if each.may_be_guess])
+        by_triage = defaultdict(list)
+        for envelope in envelopes:
+            default = Triage.CHATTER if envelope.kind is Kind.CHATTER else Triage.NEEDS_HANDLER
+            by_triage[results.get(envelope, default)].append(envelope)
+        return by_triage
+
+    async def _try_submitting(self, typed: Sequence[Envelope]) -> dict[Envelope, Triage]:
+        """Enqueue the valid guesses. On an error or timeout, mark all as ``NEEDS_HANDLER``."""
+        try:
+            texts = _read_texts(typed)
+            async with asyncio.timeout(_SQL_TIMEOUT_S):
+                results = await self._submit_texts(texts)
+                results |= await self._retry_in_former_chats(texts, results)
+        except Exception as error:  # noqa: BLE001 - fall back to the update queue
+            event = "guess_fast_path_failed"
+            errors.log_error(error, bug_event=event, outage_event=event)
+            return dict.fromkeys(typed, Triage.NEEDS_HANDLER)
+        return {each: results[each] if each in texts else Triage.CHATTER for each in typed}
+
+    async def _submit_texts(self, texts: Mapping[Envelope, TypedText]) -> dict[Envelope, Triage]:
+        if not texts:
+            return {}
+        results = await self._intake.submit_many(list(texts.values()))
+        return dict(zip(texts, results, strict=True))
+
+    def _remember_former_chats(self, envelopes: Sequence[Envelope]) -> None:
+        for envelope in envelopes:
+            if "migrate_from_chat_id" in envelope.content:
+                self._former_tg_chat_ids[envelope.tg_chat_id] = envelope.content[
+                    "migrate_from_chat_id"
+                ]
+
+    async def _retry_in_former_chats(
+        self, texts: Mapping[Envelope, TypedText], results: Mapping[Envelope, Triage]
+    ) -> dict[Envelope, Triage]:
+        """Retry ignored messages from newly migrated supergroups under their old chat IDs.
+
+        A room keeps the old chat ID until the migration update is processed. In that short window,
+        guesses match no room under the new ID and are misclassified as ordinary conversation.
+        """
+        moved = {}
+        for envelope, text in texts.items():
+            is_chatter = results[envelope] is Triage.CHATTER
+            if is_chatter and (
+                former_tg_chat_id := self._former_tg_chat_ids.get(envelope.tg_chat_id)
+            ):
+                request = replace(text.request, location=ChatLocation(former_tg_chat_id))
+                moved[envelope] = text._replace(request=request)
+        return await self._submit_texts(moved)
+
+
+def _read_texts(envelopes: Sequence[Envelope]) -> dict[Envelope, TypedText]:
+    """Extract the text of player messages, skipping bots and automatic forwards."""
+    texts = {each: read_typed_text(each.content) for each in envelopes}
+    return {each: text for each, text in texts.items() if text is not None}

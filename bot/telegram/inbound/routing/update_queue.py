@@ -1,0 +1,82 @@
+"""Queues updates for ``UpdateWorker``: everything that the fast path for guesses can't handle."""
+
+import asyncio
+import json
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import replace
+
+from bot.telegram.client.admins import ChatAdmins
+from bot.telegram.inbound.parsing.envelopes import Envelope, Kind
+from bot.telegram.inbound.routing.refusals import RefusedUpdates
+from engine.lanes import NO_CAP, Submission
+from engine.service.core import updates
+from engine.service.core.context import Services
+from engine.service.core.metrics import Rejection
+
+
+class UpdateQueue:
+    """Adds updates to the queue. Admin commands get priority; membership changes are uncapped."""
+
+    def __init__(self, services: Services, admins: ChatAdmins) -> None:
+        self._queues = services.updates
+        self._admins = admins
+        self._refused = RefusedUpdates(services)
+
+    async def enqueue(self, envelopes: Sequence[Envelope], chat_cap: int) -> None:
+        """Enqueue updates, dropping any whose chat or sender has reached its queue limit."""
+        memberships = [each for each in envelopes if each.kind is Kind.MEMBERSHIP]
+        await self._queues.enqueue_many(map(build_job, memberships), cap=NO_CAP, lane_cap=NO_CAP)
+
+        urgent = await self._find_urgent(envelopes)
+        refused = await self._enqueue_urgent(urgent)
+
+        prioritized = {*memberships, *urgent}
+        others = [each for each in envelopes if each not in prioritized]
+        stored = await self._queues.enqueue_many(map(build_job, others), cap=chat_cap)
+        refused += [each for each in others if each.job_id not in stored]
+        self._refused.report(refused, Rejection.INBOX_FULL)
+
+    async def _enqueue_urgent(self, envelopes: Sequence[Envelope]) -> list[Envelope]:
+        """Enqueue admin commands in the priority group of each chat, and return any rejected.
+
+        A full group still accepts a few commands per sender, so a flood can't lock out an admin.
+        """
+        stored = await self._queues.enqueue_many(map(_build_urgent_job, envelopes))
+        overflow = [each for each in envelopes if each.urgent_job_id not in stored]
+        jobs = map(_build_urgent_job, overflow)
+        reserved = updates.RESERVED_ADMIN_COMMANDS
+        stored = await self._queues.enqueue_many(jobs, cap=NO_CAP, lane_cap=reserved)
+        return [each for each in overflow if each.urgent_job_id not in stored]
+
+    async def _find_urgent(self, envelopes: Sequence[Envelope]) -> list[Envelope]:
+        """Return admin commands, except from known non-admins. Uses one Redis call per chat."""
+        commands = [each for each in envelopes if each.kind is Kind.ADMIN_COMMAND]
+        senders_by_chat = defaultdict(set)
+        for command in commands:
+            senders_by_chat[command.tg_chat_id].add(command.tg_sender_id)
+        lookups = [
+            self._admins.find_known_non_admins(tg_chat_id, tg_sender_ids)
+            for tg_chat_id, tg_sender_ids in senders_by_chat.items()
+        ]
+        found = await asyncio.gather(*lookups)
+        non_admins = dict(zip(senders_by_chat, found, strict=True))
+        return [each for each in commands if each.tg_sender_id not in non_admins[each.tg_chat_id]]
+
+
+def build_job(envelope: Envelope) -> Submission:
+    """Build the queue job for an update, with the chat as its group and the sender as its lane.
+
+    All membership changes in a chat share one lane, which keeps them in order.
+    """
+    lane = updates.lane_of_sender(envelope.tg_sender_id)
+    if envelope.kind is Kind.MEMBERSHIP:
+        lane = updates.MEMBERSHIP_LANE
+    payload = json.dumps(envelope.update, separators=(",", ":")).encode()
+    group = updates.group_of_chat(envelope.tg_chat_id)
+    return Submission(group=group, lane=lane, job_id=envelope.job_id, payload=payload)
+
+
+def _build_urgent_job(envelope: Envelope) -> Submission:
+    group = updates.urgent_group_of_chat(envelope.tg_chat_id)
+    return replace(build_job(envelope), group=group, job_id=envelope.urgent_job_id)
