@@ -142,7 +142,7 @@ async def test_move_to_postgres_preserves_all_rows_guesses_updates_and_messages(
     async with open_home(tmp_path / HOME) as old, open_inbox(old, telegram) as inbox:
         rooms = [Room(old, group.id), Room(old, paused_group.id)]
         await leave_work_in_each_state(*rooms)
-        await inbox.take(build_updates(group, group.owner, "/help"))
+        await inbox.store(build_updates(group, group.owner, "/help"))
         await old.redis.set(redis_keys.POLLING_LOCK, "killed", ex=600)
         rows = await read_rows(old)
         guesses = [await read_guesses(old, room) for room in rooms]

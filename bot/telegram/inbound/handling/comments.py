@@ -11,7 +11,7 @@ from telegram.constants import ChatType
 
 from bot.commands import Command, Query
 from engine.game.messages import Reason, RefusedError
-from engine.game.request_id import is_shown_outside_chat
+from engine.game.request_id import is_typed
 from engine.service.admin import access
 from engine.service.core import directory
 from engine.service.core.context import Services
@@ -52,7 +52,7 @@ async def move_game_to_command(
 
 
 def _refuse_other_post(request: Request, round_post_id: int | None) -> NoReturn:
-    if is_shown_outside_chat(request.request_id):  # toasts can't contain links, so suggest /board
+    if not is_typed(request.request_id):  # toasts can't contain links, so suggest /board
         raise RefusedError(Reason.ROUND_RUNNING)
     raise RefusedError(Reason.OTHER_POST, thread_id=round_post_id or 0)
 

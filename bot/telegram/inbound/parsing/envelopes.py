@@ -21,8 +21,8 @@ IS_ON_BOARD: Final = "is_on_board"
 """Custom field added to a callback query if the pressed button is on a board message."""
 
 
-class Kind(Enum):
-    """The category of an update, which determines whether and where it is queued."""
+class UpdateKind(Enum):
+    """What an update is, judging by its content alone. ``Router`` picks its queue from this."""
 
     CHATTER = auto()
     """Ordinary conversation. Only used to track how far the board has scrolled up."""
@@ -43,7 +43,7 @@ class Envelope:
 
     update: Json
     content: Json
-    kind: Kind
+    kind: UpdateKind
     tg_chat_id: int
     tg_sender_id: int
 
@@ -89,9 +89,9 @@ class Envelope:
         private chat, every text message counts as a command because it always gets a reply.
         """
         is_private = self.tg_chat_id > 0
-        if self.kind is Kind.ADMIN_COMMAND or self.may_be_guess:
+        if self.kind is UpdateKind.ADMIN_COMMAND or self.may_be_guess:
             return is_private
-        if self.kind is Kind.MEMBERSHIP:  # bans, mutes and migrations affect running games
+        if self.kind is UpdateKind.MEMBERSHIP:  # bans, mutes and migrations affect running games
             return "my_chat_member" in self.update
         if not self.is_press:
             return True
@@ -125,10 +125,10 @@ def _sort_update(update: Json) -> Envelope:
             "chat_member": {"chat": {"id": int(tg_chat_id)}} as change
         }:
             return Envelope(
-                update, change, Kind.MEMBERSHIP, tg_chat_id, tg_sender_id=_find_sender(change)
+                update, change, UpdateKind.MEMBERSHIP, tg_chat_id, tg_sender_id=_find_sender(change)
             )
         case _:  # malformed, or of an unknown type
-            return Envelope(update, {}, Kind.CHATTER, tg_chat_id=0, tg_sender_id=0)
+            return Envelope(update, {}, UpdateKind.CHATTER, tg_chat_id=0, tg_sender_id=0)
 
 
 def _find_sender(message: Json) -> int:
@@ -137,22 +137,22 @@ def _find_sender(message: Json) -> int:
     return int(sender.get("id", message["chat"]["id"]))
 
 
-def _classify_press(query: Json) -> Kind:
+def _classify_press(query: Json) -> UpdateKind:
     match callback_data.decode(query.get("data", "")):
         case MenuPage() | Choice():
-            return Kind.ADMIN_COMMAND
+            return UpdateKind.ADMIN_COMMAND
         case callback_data.RunCommand(text=text):
             return _classify_text(text)
         case _:
-            return Kind.PLAY
+            return UpdateKind.PLAY
 
 
-def _classify_message(message: Json) -> Kind:
+def _classify_message(message: Json) -> UpdateKind:
     if not _MEMBERSHIP_FIELDS.isdisjoint(message):
-        return Kind.MEMBERSHIP
+        return UpdateKind.MEMBERSHIP
     text = message.get("text")
     if not isinstance(text, str) or _is_automated(message):
-        return Kind.CHATTER
+        return UpdateKind.CHATTER
     return _classify_text(text)
 
 
@@ -163,6 +163,6 @@ def _is_automated(message: Json) -> bool:
     return bool(message.get("from", {}).get("is_bot"))
 
 
-def _classify_text(text: str) -> Kind:
+def _classify_text(text: str) -> UpdateKind:
     command = find_command(text)
-    return Kind.ADMIN_COMMAND if command and command.check is Check.ADMIN else Kind.PLAY
+    return UpdateKind.ADMIN_COMMAND if command and command.check is Check.ADMIN else UpdateKind.PLAY

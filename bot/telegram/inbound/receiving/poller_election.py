@@ -45,9 +45,9 @@ class PollerElection:
             await self._bot.get_me()
             self.state = PollerState.CHECKING
 
-    async def take(self, stop: asyncio.Event) -> bool:
+    async def lead(self, stop: asyncio.Event) -> bool:
         """Return True if this process may poll now. Otherwise sleep briefly and return False."""
-        if not await self._take_lock():
+        if not await self._hold_lock():
             await is_set_within(stop, _LOCK_CHECK_S)
             return False
         if self.state is PollerState.POLLING:
@@ -57,7 +57,7 @@ class PollerElection:
             await is_set_within(stop, _WEBHOOK_CHECK_S)
             return False
         self.state = PollerState.POLLING
-        return await self._take_lock()  # it may have been lost during the webhook calls
+        return await self._hold_lock()  # it may have been lost during the webhook calls
 
     async def record_failure(self, error: Exception) -> None:
         """Record a failed poll. On a network error, release the lock so a standby can poll."""
@@ -69,7 +69,7 @@ class PollerElection:
         elif self.state is PollerState.POLLING:
             self.state = PollerState.CHECKING
 
-    async def _take_lock(self) -> bool:
+    async def _hold_lock(self) -> bool:
         """Keep or acquire the lock, or switch to standby.
 
         At startup, the webhook is removed whether or not the lock was acquired.

@@ -122,7 +122,7 @@ class Poller:
 
     async def _lead(self, stop: asyncio.Event) -> bool:
         """Return whether this process is the leader. A new leader first replays the journal."""
-        if not await self.election.take(stop):
+        if not await self.election.lead(stop):
             self._offset = None  # could be stale by the time this process polls again
             return False
         if self._term != self.election.lock.term:
@@ -174,7 +174,7 @@ class Poller:
 
     async def _store(self, updates: list[Json], *, is_overloaded: bool) -> bool:
         sanitized = [sanitize_update(update, self._bot.username) for update in updates]
-        return await self._inbox.take_poll(sanitized, is_overloaded=is_overloaded)
+        return await self._inbox.store_poll(sanitized, is_overloaded=is_overloaded)
 
     async def _end(self) -> None:
         """Route and acknowledge the last updates."""

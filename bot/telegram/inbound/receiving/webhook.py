@@ -66,7 +66,7 @@ class Webhook:
         self._secret = settings.webhook_secret
         self._bot = bot
         self._inbox = inbox
-        self._take = Batcher(self._take_together, _CONNECTIONS)
+        self._store = Batcher(self._store_together, _CONNECTIONS)
         self._services = services
         self._record = services.heartbeat.record
         self._arrived_at = 0.0  # Unix time of the last update
@@ -94,14 +94,14 @@ class Webhook:
         except (ValueError, AttributeError, RecursionError):  # not a JSON object
             _log.warning("unreadable_update", size=len(body))
             return Response()  # an error status would make Telegram retry for a day
-        if not await self._take(update):
+        if not await self._store(update):
             return Response(status_code=503, headers=_RETRY_AFTER)
         return Response()
 
-    async def _take_together(self, updates: list[Json]) -> list[bool]:
+    async def _store_together(self, updates: list[Json]) -> list[bool]:
         if not await self._inbox.is_accepting():
             return [False] * len(updates)
-        is_stored = await self._inbox.take(updates)
+        is_stored = await self._inbox.store(updates)
         return [is_stored] * len(updates)
 
     async def run(self, stop: asyncio.Event) -> None:

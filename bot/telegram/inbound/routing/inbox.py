@@ -7,7 +7,7 @@ from typing import Final, Literal
 from async_lru import alru_cache
 
 from bot.telegram.client.api import Json
-from bot.telegram.inbound.parsing.envelopes import Kind, read_envelope
+from bot.telegram.inbound.parsing.envelopes import UpdateKind, read_envelope
 from bot.telegram.inbound.routing.journal import Journal
 from bot.telegram.inbound.routing.router import Router
 from engine import retries
@@ -47,15 +47,15 @@ class Inbox:
             return self._postpone(f"update queue is full ({TOTAL_CAP:,}); see `codemojex rooms`")
         return True
 
-    async def take(self, updates: Sequence[Json]) -> bool:
+    async def store(self, updates: Sequence[Json]) -> bool:
         """Store a batch of sanitized updates, subject to the per-chat limits. Idempotent.
 
         Return True if the batch can be acknowledged, or False if Telegram must redeliver it.
         """
         return await self._attempt(self._store(updates, min_journaled=math.inf))
 
-    async def take_poll(self, updates: Sequence[Json], *, is_overloaded: bool = False) -> bool:
-        """Like ``take``, but save a large batch in the journal and route it in the background.
+    async def store_poll(self, updates: Sequence[Json], *, is_overloaded: bool = False) -> bool:
+        """Like ``store``, but save a large batch in the journal and route it in the background.
 
         The next call waits for that, so batches stay in order. Set ``is_overloaded`` if the poll
         was full and partly shed. Fetching is then urgent, so a batch of any size is journaled.
@@ -64,7 +64,7 @@ class Inbox:
         return await self._attempt(self._store(updates, min_journaled))
 
     async def recover(self) -> None:
-        """Route everything in the journal. During an outage, the next ``take`` does so instead."""
+        """Route everything in the journal. During an outage, the next ``store`` does so instead."""
         self._journal.needs_replay = True
         await self._attempt(self._journal.flush())
 
@@ -73,11 +73,11 @@ class Inbox:
         envelopes = [read_envelope(update, now_ms) for update in updates]
         await self._journal.flush()
         envelopes = self._journal.drop_replayed(envelopes)
-        for_game = [each for each in envelopes if each.kind is not Kind.CHATTER]
+        for_game = [each for each in envelopes if each.kind is not UpdateKind.CHATTER]
         if len(for_game) < min_journaled:
             await self._router.route(envelopes)
             return
-        chatter = [each for each in envelopes if each.kind is Kind.CHATTER]
+        chatter = [each for each in envelopes if each.kind is UpdateKind.CHATTER]
         self._router.record_chatter(chatter)  # conversation must stay out of the journal
         await self._journal.save_and_route(for_game)
 

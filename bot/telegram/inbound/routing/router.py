@@ -23,7 +23,7 @@ from bot.telegram.inbound.routing.update_queue import UpdateQueue
 from engine.service.core.context import Outcome, Services
 from engine.service.core.updates import CHAT_CAP, REFUSED_GUESSES_CAP
 from engine.service.play.intake import GuessIntake
-from engine.service.play.validation import Triage
+from engine.service.play.validation import Route
 
 
 class Router:
@@ -37,11 +37,13 @@ class Router:
 
     async def route(self, envelopes: Sequence[Envelope]) -> None:
         """Enqueue valid guesses for scoring, and other game updates for ``UpdateWorker``."""
-        by_triage = await self._typed_guesses.submit(envelopes)
-        self._services.metrics.updates.labels(Outcome.ACCEPTED).inc(len(by_triage[Triage.ACCEPTED]))
-        self.record_chatter(by_triage[Triage.CHATTER])
-        await self._queue.enqueue(by_triage[Triage.NEEDS_HANDLER], CHAT_CAP)
-        await self._queue.enqueue(by_triage[Triage.NEEDS_REFUSAL], REFUSED_GUESSES_CAP)
+        by_route = await self._typed_guesses.submit(envelopes)
+        self._services.metrics.updates.labels(Outcome.ACCEPTED).inc(
+            len(by_route[Route.GUESS_QUEUE])
+        )
+        self.record_chatter(by_route[Route.NOWHERE])
+        await self._queue.enqueue(by_route[Route.UPDATE_QUEUE], CHAT_CAP)
+        await self._queue.enqueue(by_route[Route.REFUSAL], REFUSED_GUESSES_CAP)
 
     def record_chatter(self, envelopes: Sequence[Envelope]) -> None:
         """Record message IDs in the background, to track how far the board has scrolled up."""

@@ -12,12 +12,12 @@ from typing import Final
 
 from cachetools import TTLCache
 
-from bot.telegram.inbound.parsing.envelopes import Envelope, Kind
+from bot.telegram.inbound.parsing.envelopes import Envelope, UpdateKind
 from bot.telegram.inbound.parsing.senders import read_typed_text
 from engine.game.model import ChatLocation
 from engine.service.core import errors
 from engine.service.play.intake import GuessIntake
-from engine.service.play.validation import Triage, TypedText
+from engine.service.play.validation import Route, TypedText
 
 _SQL_TIMEOUT_S: Final = 1
 """Fast path timeout. Guesses then fall back to the update queue, to unblock the next batch."""
@@ -31,18 +31,18 @@ class TypedGuesses:
         self._former_tg_chat_ids = TTLCache[int, int](10_000, ttl=60)
         """Maps new supergroup IDs to the old chat IDs, which rooms use until they are migrated."""
 
-    async def submit(self, envelopes: Sequence[Envelope]) -> defaultdict[Triage, list[Envelope]]:
-        """Enqueue the valid guesses, and return all updates grouped by ``Triage`` result."""
+    async def submit(self, envelopes: Sequence[Envelope]) -> defaultdict[Route, list[Envelope]]:
+        """Enqueue the valid guesses, and return all updates grouped by ``Route``."""
         self._remember_former_chats(envelopes)
         results = await self._try_submitting([each for each in envelopes if each.may_be_guess])
-        by_triage = defaultdict(list)
+        by_route = defaultdict(list)
         for envelope in envelopes:
-            default = Triage.CHATTER if envelope.kind is Kind.CHATTER else Triage.NEEDS_HANDLER
-            by_triage[results.get(envelope, default)].append(envelope)
-        return by_triage
+            default = Route.NOWHERE if envelope.kind is UpdateKind.CHATTER else Route.UPDATE_QUEUE
+            by_route[results.get(envelope, default)].append(envelope)
+        return by_route
 
-    async def _try_submitting(self, typed: Sequence[Envelope]) -> dict[Envelope, Triage]:
-        """Enqueue the valid guesses. On an error or timeout, mark all as ``NEEDS_HANDLER``."""
+    async def _try_submitting(self, typed: Sequence[Envelope]) -> dict[Envelope, Route]:
+        """Enqueue the valid guesses. On an error or timeout, send all to the update queue."""
         try:
             texts = _read_texts(typed)
             async with asyncio.timeout(_SQL_TIMEOUT_S):
@@ -51,10 +51,10 @@ class TypedGuesses:
         except Exception as error:  # noqa: BLE001 - fall back to the update queue
             event = "guess_fast_path_failed"
             errors.log_error(error, bug_event=event, outage_event=event)
-            return dict.fromkeys(typed, Triage.NEEDS_HANDLER)
-        return {each: results[each] if each in texts else Triage.CHATTER for each in typed}
+            return dict.fromkeys(typed, Route.UPDATE_QUEUE)
+        return {each: results[each] if each in texts else Route.NOWHERE for each in typed}
 
-    async def _submit_texts(self, texts: Mapping[Envelope, TypedText]) -> dict[Envelope, Triage]:
+    async def _submit_texts(self, texts: Mapping[Envelope, TypedText]) -> dict[Envelope, Route]:
         if not texts:
             return {}
         results = await self._intake.submit_many(list(texts.values()))
@@ -68,8 +68,8 @@ class TypedGuesses:
                 ]
 
     async def _retry_in_former_chats(
-        self, texts: Mapping[Envelope, TypedText], results: Mapping[Envelope, Triage]
-    ) -> dict[Envelope, Triage]:
+        self, texts: Mapping[Envelope, TypedText], results: Mapping[Envelope, Route]
+    ) -> dict[Envelope, Route]:
         """Retry ignored messages from newly migrated supergroups under their old chat IDs.
 
         A room keeps the old chat ID until the migration update is processed. In that short window,
@@ -77,7 +77,7 @@ class TypedGuesses:
         """
         moved = {}
         for envelope, text in texts.items():
-            is_chatter = results[envelope] is Triage.CHATTER
+            is_chatter = results[envelope] is Route.NOWHERE
             if is_chatter and (
                 former_tg_chat_id := self._former_tg_chat_ids.get(envelope.tg_chat_id)
             ):

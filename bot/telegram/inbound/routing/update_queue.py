@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from bot.telegram.client.admins import ChatAdmins
-from bot.telegram.inbound.parsing.envelopes import Envelope, Kind
+from bot.telegram.inbound.parsing.envelopes import Envelope, UpdateKind
 from bot.telegram.inbound.routing.refusals import RefusedUpdates
 from engine.lanes import NO_CAP, Submission
 from engine.service.core import updates
@@ -25,7 +25,7 @@ class UpdateQueue:
 
     async def enqueue(self, envelopes: Sequence[Envelope], chat_cap: int) -> None:
         """Enqueue updates, dropping any whose chat or sender has reached its queue limit."""
-        memberships = [each for each in envelopes if each.kind is Kind.MEMBERSHIP]
+        memberships = [each for each in envelopes if each.kind is UpdateKind.MEMBERSHIP]
         await self._queues.enqueue_many(map(build_job, memberships), cap=NO_CAP, lane_cap=NO_CAP)
 
         urgent = await self._find_urgent(envelopes)
@@ -51,7 +51,7 @@ class UpdateQueue:
 
     async def _find_urgent(self, envelopes: Sequence[Envelope]) -> list[Envelope]:
         """Return admin commands, except from known non-admins. Uses one Redis call per chat."""
-        commands = [each for each in envelopes if each.kind is Kind.ADMIN_COMMAND]
+        commands = [each for each in envelopes if each.kind is UpdateKind.ADMIN_COMMAND]
         senders_by_chat = defaultdict(set)
         for command in commands:
             senders_by_chat[command.tg_chat_id].add(command.tg_sender_id)
@@ -70,7 +70,7 @@ def build_job(envelope: Envelope) -> Submission:
     All membership changes in a chat share one lane, which keeps them in order.
     """
     lane = updates.lane_of_sender(envelope.tg_sender_id)
-    if envelope.kind is Kind.MEMBERSHIP:
+    if envelope.kind is UpdateKind.MEMBERSHIP:
         lane = updates.MEMBERSHIP_LANE
     payload = json.dumps(envelope.update, separators=(",", ":")).encode()
     group = updates.group_of_chat(envelope.tg_chat_id)

@@ -66,7 +66,7 @@ async def handle_urgent(services: Services, inbox: Inbox, chat: Chat) -> None:
 
 async def deliver_to_new_bot(services: Services, chat: Chat, updates: Sequence[Json]) -> None:
     async with open_inbox(services, chat.telegram) as inbox:
-        await inbox.take(updates)
+        await inbox.store(updates)
         await handle_all(services, inbox)
 
 
@@ -75,11 +75,11 @@ async def test_pause_bypasses_chat_backlog_only_when_sent_by_an_admin(
     services: Services, inbox: Inbox, playing: Room, group: Chat, ben: User, *, command: str
 ) -> None:
     await stop_backlog(services, group)
-    await inbox.take(build_updates(group, group.owner, "/top", SENDER_CAP))
-    await inbox.take(await build_commands(group, ben, command))
+    await inbox.store(build_updates(group, group.owner, "/top", SENDER_CAP))
+    await inbox.store(await build_commands(group, ben, command))
     await handle_urgent(services, inbox, group)
     assert not await is_paused(playing)
-    await inbox.take(await build_commands(group, group.owner, command))
+    await inbox.store(await build_commands(group, group.owner, command))
     await handle_urgent(services, inbox, group)
     assert await is_paused(playing)
     assert await services.updates.count_jobs() == SENDER_CAP + 1, "the member's command waits"
@@ -91,7 +91,7 @@ async def test_other_admin_commands_bypass_chat_backlog(
 ) -> None:
     await playing.post("/pause")
     await stop_backlog(services, group)
-    await inbox.take(await build_commands(group, group.owner, "/resume", "/ignore", "/settings"))
+    await inbox.store(await build_commands(group, group.owner, "/resume", "/ignore", "/settings"))
     await handle_urgent(services, inbox, group)
     assert not await is_paused(playing)
     assert await services.updates.count_jobs() == 0
@@ -103,7 +103,7 @@ async def test_admin_can_pause_while_members_flood_the_queue_with_pause_commands
     """The admin list isn't cached yet, so every /pause in the flood is queued as urgent."""
     await stop_backlog(services, group)
     flood = build_crowd_updates(group, "/pause", people=105, each=100)
-    await inbox.take(flood + build_updates(group, group.owner, "/pause"))
+    await inbox.store(flood + build_updates(group, group.owner, "/pause"))
     assert await services.updates.count_jobs() == CHAT_CAP + 5 * RESERVED_ADMIN_COMMANDS + 1
     await handle_urgent(services, inbox, group)
     assert await is_paused(playing)
@@ -115,10 +115,10 @@ async def test_non_admin_commands_need_one_lookup_per_poll_and_are_not_prioritiz
     services: Services, redis: Redis, inbox: Inbox, group: Chat
 ) -> None:
     await stop_backlog(services, group)
-    await inbox.take(build_crowd_updates(group, "/pause", people=1, each=1))
+    await inbox.store(build_crowd_updates(group, "/pause", people=1, each=1))
     await handle_urgent(services, inbox, group)
     await redis.config_resetstat()
-    await inbox.take(build_crowd_updates(group, "/pause", people=20, each=5))
+    await inbox.store(build_crowd_updates(group, "/pause", people=20, each=5))
     commands = await redis.info("commandstats")
     assert commands["cmdstat_mget"]["calls"] == 1
     assert "cmdstat_get" not in commands
@@ -137,10 +137,10 @@ async def test_new_admin_is_prioritized_despite_stale_admin_cache(
 ) -> None:
     monkeypatch.setattr("bot.telegram.client.admins._FRESH_S", 0)
     await stop_backlog(services, group)
-    await inbox.take(build_updates(group, ben, "/resume"))
+    await inbox.store(build_updates(group, ben, "/resume"))
     await handle_urgent(services, inbox, group)
     await group.set_status(ben, "administrator")
-    await inbox.take(build_updates(group, ben, "/pause"))
+    await inbox.store(build_updates(group, ben, "/pause"))
     await handle_urgent(services, inbox, group)
     assert await is_paused(playing)
 
@@ -240,8 +240,8 @@ async def test_button_presses_are_not_blocked_by_hanging_admin_lookup(
     for method in ("getChatAdministrators", "getChatMember"):
         group.telegram.faults.append(Fault(method, delay_ms=600_000))
     assert HANDLER_TIMEOUT_S < 1
-    await inbox.take(await build_commands(group, ben, *[slow] * 50))  # the waits must not add up
-    await inbox.take(await build_tapped_guess(playing, group, ben))
+    await inbox.store(await build_commands(group, ben, *[slow] * 50))  # the waits must not add up
+    await inbox.store(await build_tapped_guess(playing, group, ben))
     async with handling(inbox):
         await wait_until(playing.services.guesses.count_jobs, "the tapped guess is accepted")
 
@@ -251,10 +251,10 @@ async def test_cached_admin_can_pause_while_admin_lookup_hangs(
     services: Services, inbox: Inbox, playing: Room, group: Chat, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("bot.telegram.client.admins._FRESH_S", 0)
-    await inbox.take(build_updates(group, group.owner, "/settings"))
+    await inbox.store(build_updates(group, group.owner, "/settings"))
     async with handling(inbox):
         await wait_until(lambda: read_counter(services, "updates", outcome="accepted"), "it ran")
         monkeypatch.setattr("bot.telegram.client.admins.HANDLER_TIMEOUT_S", HANDLER_TIMEOUT_S)
         group.telegram.faults.append(Fault("getChatAdministrators", times=9, delay_ms=600_000))
-        await inbox.take(build_updates(group, group.owner, "/pause"))
+        await inbox.store(build_updates(group, group.owner, "/pause"))
         await wait_until(lambda: is_paused(playing), "it is paused", poll_ms=20)

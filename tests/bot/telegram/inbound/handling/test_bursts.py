@@ -29,15 +29,15 @@ async def test_guess_and_pause_do_not_wait_for_a_backlog_of_commands(
     services: Services, inbox: Inbox, playing: Room, group: Chat
 ) -> None:
     burst = build_burst(group.telegram, 250)
-    await inbox.take(burst)
+    await inbox.store(burst)
     async with (
         occupy_slots(services, is_private=True),
         occupy_slots(services, is_private=False),
         entry.handling(inbox),
     ):
-        await inbox.take(await entry.build_tapped_guess(playing, group, group.owner))
+        await inbox.store(await entry.build_tapped_guess(playing, group, group.owner))
         await wait_until(partial(score_all, services), "the guess is scored")
-        await inbox.take(entry.build_updates(group, group.owner, "/pause 5"))
+        await inbox.store(entry.build_updates(group, group.owner, "/pause 5"))
         await wait_until(partial(entry.is_paused, playing), "the room is paused")
     assert await playing.is_over()
     assert await services.updates.count_jobs() >= len(burst)
@@ -47,7 +47,7 @@ async def test_group_command_does_not_wait_for_private_chats(
     services: Services, inbox: Inbox, playing: Room, group: Chat
 ) -> None:
     async with occupy_slots(services, is_private=True), entry.handling(inbox):
-        await inbox.take(entry.build_updates(group, group.owner, "/me"))
+        await inbox.store(entry.build_updates(group, group.owner, "/me"))
         await wait_until(partial(playing.messages, Profile), "/me gets a reply")
 
 
@@ -57,7 +57,7 @@ async def test_commands_that_wait_for_a_slot_survive_a_shutdown(
     async def count_boards() -> int:
         return len(await Room(services).messages(BoardUpdate))
 
-    await inbox.take(build_burst(telegram, 5))
+    await inbox.store(build_burst(telegram, 5))
     async with occupy_slots(services, is_private=True), entry.handling(inbox):
         await wait_until(count_boards, "the burst is claimed")
     assert await count_boards() <= 5
@@ -71,7 +71,7 @@ async def test_member_left_update_is_not_blocked_by_group_commands(
     (update,) = entry.build_updates(group, group.owner, "/me")
     del update["message"]["text"]
     update["message"]["left_chat_member"] = group.owner.to_dict()
-    await inbox.take([update])
+    await inbox.store([update])
     async with occupy_slots(services, is_private=False):
         await entry.handle_all(services, inbox)
 
@@ -85,7 +85,7 @@ async def test_outage_releases_waiting_commands_without_trying_them(
     user = telegram.user("Newcomer")
     async with entry.handling(inbox):
         async with occupy_slots(services, is_private=True):
-            await inbox.take(entry.build_updates(telegram.private(user), user, "/today"))
+            await inbox.store(entry.build_updates(telegram.private(user), user, "/today"))
             await wait_until(partial(has_in_flight, 1), "the command is claimed")
             # Only the health check fails, so the command would succeed if the worker tried it.
             monkeypatch.setattr(services.database._engine, "_damage", "a bad page")

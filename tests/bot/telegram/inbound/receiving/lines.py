@@ -161,7 +161,7 @@ class _Recorder:
     def now_ms(self) -> int:
         return int(self._clock.now_s * 1_000)
 
-    async def take_poll(self, updates: Sequence[Json], **_: object) -> bool:
+    async def store_poll(self, updates: Sequence[Json], **_: object) -> bool:
         for update in updates:
             self.received_s.setdefault(update["update_id"], self._clock.now_s)
         return True

@@ -217,7 +217,7 @@ async def test_chat_that_keeps_flooding_is_still_served(
         worker = inbox._worker
         assert isinstance(worker, UpdateWorker)
         worker._is_flooding = lambda _: True
-        await inbox.take([await build_press(group, ben, "any") for _ in range(40)])
+        await inbox.store([await build_press(group, ben, "any") for _ in range(40)])
         await handle_all(services, inbox)
     assert read_counter(services, "updates", outcome="accepted") == 40
 

@@ -44,7 +44,7 @@ async def test_queued_button_presses_are_dropped_to_free_redis_memory_for_other_
     for _ in range(400):
         presses += await build_tapped_guess(playing, group, group.telegram.user("Player"))
     group.telegram.updates.drop_from({press["callback_query"]["from"]["id"] for press in presses})
-    await inbox.take(presses)
+    await inbox.store(presses)
     quiet = group.telegram.private(ben)
     await quiet.send(ben, "/rules")
     memory = await redis.info("memory")
@@ -58,12 +58,12 @@ async def test_new_updates_are_dropped_and_counted_when_redis_is_full(
 ) -> None:
     services = playing.services
     *taps, guess = await build_tapped_guess(playing, group, ben)
-    await inbox.take(taps)
+    await inbox.store(taps)
     await handle_all(services, inbox)
     first_tap, *_ = await build_tapped_guess(playing, group, group.owner)
     await playing.post(await playing.wrong(), Account(ben.id, "Old name"))
     typed_by_renamed = build_updates(group, ben, await playing.wrong())
-    await inbox.take([guess, first_tap, *typed_by_renamed, *build_updates(group, ben, "/pause")])
+    await inbox.store([guess, first_tap, *typed_by_renamed, *build_updates(group, ben, "/pause")])
     async with limit_memory(redis):
         await handle_all(services, inbox)
     assert read_counter(services, "rejections", bound="redis_full") == 4
@@ -88,7 +88,7 @@ async def test_room_with_custom_limits_can_be_paused_when_redis_and_outbox_are_f
     await set_room_limits(services, OLGA, room_id, {"weight": 2, "cap": 100})
     for _ in range(OUTBOX_CAP):
         await playing.post("/top")
-    await inbox.take(build_updates(group, group.owner, "/pause"))
+    await inbox.store(build_updates(group, group.owner, "/pause"))
     async with limit_memory(redis):
         await handle_all(services, inbox)
     (room,) = (await services.guesses.stats(0, [room_id])).deepest
@@ -111,7 +111,7 @@ async def test_admin_demotion_is_processed_when_redis_is_full(
         assert await admins.is_admin(group.id, ben.id)
         await group.set_status(ben, "member")
         _, demotion = await telegram.updates.poll(0, 100, 0)
-        await inbox.take([sanitize_update(demotion, bot.username)])
+        await inbox.store([sanitize_update(demotion, bot.username)])
         async with limit_memory(redis):
             await handle_all(services, inbox)
         assert await admins.is_admin(group.id, ben.id) is False
@@ -124,7 +124,7 @@ async def test_data_deletion_is_processed_when_redis_is_full(
     await playing.post(await playing.wrong(), Account(ben.id, "Ben"))
     await score_all(services)
     until_s = services.clock.now_ms() // 1_000 + 60
-    await inbox.take([await build_press(group, ben, f"/deleteme {ben.id} {until_s}")])
+    await inbox.store([await build_press(group, ben, f"/deleteme {ben.id} {until_s}")])
     async with limit_memory(redis):
         await handle_all(services, inbox)
     assert await read_player(services, ben.id) is None

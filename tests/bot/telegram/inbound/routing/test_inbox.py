@@ -52,8 +52,8 @@ async def test_burst_of_typed_guesses_uses_fast_path_and_keeps_order(
 ) -> None:
     burst = build_crowd_updates(group, await playing.wrong(), people=300, each=1)
     burst += build_updates(group, ben, f"/G@codemojex_bot {await playing.secret()}")
-    await inbox.take(burst)
-    await inbox.take(burst)  # Telegram delivers it again
+    await inbox.store(burst)
+    await inbox.store(burst)  # Telegram delivers it again
     await playing.post(await playing.secret(), Account(99, "Latecomer"))
     assert await services.updates.count_jobs() == 0
     assert await score_all(services) == 302
@@ -79,7 +79,7 @@ async def test_messages_that_are_not_guesses_are_never_stored(
     chatter = build_updates(group, ana, "What a day!")
     chatter += build_updates(group, ana, "🐶🐱🐭🐹")
     chatter += build_updates(idle, ana, await playing.wrong())
-    await inbox.take(chatter)
+    await inbox.store(chatter)
     assert await services.updates.count_jobs() + await services.guesses.count_jobs() == 0
 
 
@@ -87,7 +87,7 @@ async def test_button_guess_received_before_deadline_wins_despite_queue_delay(
     inbox: Inbox, playing: Room, group: Chat, ben: User, pass_time: PassTime
 ) -> None:
     services = playing.services
-    await inbox.take(await build_tapped_guess(playing, group, ben))
+    await inbox.store(await build_tapped_guess(playing, group, ben))
     async with services.database.transaction() as sql:
         await sql.execute(update(rounds).values(deadline_ms=services.clock.now_ms()))
     pass_time(60_000)
@@ -112,7 +112,7 @@ async def test_score_of_expired_button_press_is_shown_on_the_next_press(
     presses = await build_tapped_guess(playing, group, ben)
     telegram.updates.drop_from({ben.id})
     pass_time(-16_000)
-    await inbox.take(presses)
+    await inbox.store(presses)
     missed_score = redis_keys.missed_score(group.id, ben.id)
     async with run_bot():
         await wait_until(lambda: playing.services.redis.exists(missed_score), "the score is saved")
@@ -126,7 +126,7 @@ async def test_button_guess_counts_if_received_before_endgame_command(
     services: Services, inbox: Inbox, playing: Room, group: Chat, ben: User
 ) -> None:
     presses = await build_tapped_guess(playing, group, ben)
-    await inbox.take([*presses, *build_updates(group, group.owner, "/endgame")])
+    await inbox.store([*presses, *build_updates(group, group.owner, "/endgame")])
     await handle_all(services, inbox)
     await score_all(services)
     assert (await playing.round()).winner_id is not None
@@ -138,7 +138,7 @@ async def test_guess_right_after_a_migration_counts(
     supergroup = group.telegram.supergroup("Friday Friends", ben)
     (notice,) = build_updates(supergroup, ben, "no text for the game")
     notice["message"]["migrate_from_chat_id"] = group.id
-    await inbox.take([notice, *build_updates(supergroup, ben, await playing.wrong())])
+    await inbox.store([notice, *build_updates(supergroup, ben, await playing.wrong())])
     await handle_all(services, inbox)
     assert await score_all(services) == 1
 
@@ -148,7 +148,7 @@ async def test_later_updates_do_not_delay_the_end_of_a_round(
 ) -> None:
     async with services.database.transaction() as sql:
         await sql.execute(update(rounds).values(deadline_ms=services.clock.now_ms() - 3_000))
-    await inbox.take(await build_tapped_guess(playing, group, ben))
+    await inbox.store(await build_tapped_guess(playing, group, ben))
     await end_due_rounds(services)
     assert await playing.is_over()
 
@@ -159,7 +159,7 @@ async def test_button_presses_retried_after_a_crash_count_once(
     presses = await build_tapped_guess(playing, group, ben)
     for batch in presses[:2], presses, presses:
         async with open_inbox(services, group.telegram) as restarted:
-            await restarted.take(batch)
+            await restarted.store(batch)
             await handle_all(services, restarted)
     assert await score_all(services) == 1
     assert (await playing.round()).winner_id is not None
@@ -170,7 +170,7 @@ async def test_retrying_partly_handled_batch_sends_no_duplicate_replies(
     services: Services, inbox: Inbox, playing: Room, group: Chat, ben: User
 ) -> None:
     press, *_ = await build_tapped_guess(playing, group, ben)
-    await inbox.take([press, *build_updates(group, ben, "/newgame")])
+    await inbox.store([press, *build_updates(group, ben, "/newgame")])
     async with services.database.transaction() as sql:
         await sql.execute(text("SET LOCAL idle_in_transaction_session_timeout = 0"))
         await sql.execute(text("SELECT FROM rooms FOR NO KEY UPDATE"))
@@ -220,7 +220,7 @@ async def test_first_button_presses_of_many_players_are_batched_in_sql(
         presses = await build_tapped_guess(playing, group, telegram.user("Player"))
         first_taps.append(presses[0])
     async with open_inbox(services, telegram) as inbox:
-        await inbox.take(first_taps)
+        await inbox.store(first_taps)
         statements.clear()
         await handle_all(services, inbox)
     assert len(statements) < len(first_taps)
@@ -238,7 +238,7 @@ async def test_concurrent_button_guesses_from_1000_players_are_all_accepted(
     await record_newest_board(services.redis, playing.location, board_id)
     for press in presses:
         press["callback_query"]["message"]["message_id"] = board_id
-    await inbox.take(presses)
+    await inbox.store(presses)
     assert await services.updates.count_jobs() == 5_000
     await handle_all(services, inbox, timeout_ms=100_000)
     assert await services.guesses.count_jobs() == 1_000
@@ -247,15 +247,15 @@ async def test_concurrent_button_guesses_from_1000_players_are_all_accepted(
 async def test_updates_over_the_per_chat_cap_are_rejected(
     services: Services, inbox: Inbox, playing: Room, group: Chat, ana: User
 ) -> None:
-    await inbox.take(build_crowd_updates(group, "/top", people=10, each=700))
-    await inbox.take(build_crowd_updates(group, "/top", people=10, each=301))
-    await inbox.take(build_updates(group, ana, "/top", 5))
+    await inbox.store(build_crowd_updates(group, "/top", people=10, each=700))
+    await inbox.store(build_crowd_updates(group, "/top", people=10, each=301))
+    await inbox.store(build_updates(group, ana, "/top", 5))
     assert await services.updates.count_jobs() == CHAT_CAP
     assert read_counter(services, "rejections", bound="inbox_full") == 15
 
     await group.send_service(ana, {"left_chat_member": ana.to_dict()})
     await group.set_status(group.telegram.bot, "kicked")
-    await inbox.take(await group.telegram.updates.poll(0, 100, 0))
+    await inbox.store(await group.telegram.updates.poll(0, 100, 0))
     assert await drain_updates(services, OLGA, (await playing.round()).room_id) == CHAT_CAP
     assert await services.updates.count_jobs() == 2, "membership changes pass, and stay"
 
@@ -280,7 +280,7 @@ async def test_flood_from_ignored_member_triggers_no_notice(
 ) -> None:
     await playing.post("/ignore", replied_to=Account(ben.id, "Ben"))
     for user, notices in ((ben, []), (ana, [Refusal(Reason.FLOODED)])):
-        await inbox.take(build_updates(group, user, "/top", SENDER_CAP + 1))
+        await inbox.store(build_updates(group, user, "/top", SENDER_CAP + 1))
         await asyncio.gather(*playing.services.background._tasks)
         assert await playing.messages(Refusal) == notices
 
@@ -290,7 +290,7 @@ async def test_guesses_in_paused_room_do_not_fill_the_update_queue(
 ) -> None:
     flood = build_crowd_updates(group, await playing.wrong(), people=100, each=10)
     await playing.post("/pause")
-    await inbox.take([*flood, *build_updates(group, group.owner, "/top")])
+    await inbox.store([*flood, *build_updates(group, group.owner, "/top")])
     assert await services.updates.count_jobs() == REFUSED_GUESSES_CAP
     assert read_counter(services, "rejections", bound="inbox_full") == 1_001 - REFUSED_GUESSES_CAP
 
@@ -302,8 +302,8 @@ async def test_per_sender_cap_does_not_affect_other_senders_chats_or_membership_
     joins = build_updates(group, ana, "no text for the game", SENDER_CAP + 1)
     for each in joins:
         each["message"]["new_chat_members"] = [ben.to_dict()]
-    await inbox.take(build_updates(group, ana, "/top", SENDER_CAP + 7))
-    await inbox.take(build_updates(group, ben, "/top") + build_updates(other, ana, "/top") + joins)
+    await inbox.store(build_updates(group, ana, "/top", SENDER_CAP + 7))
+    await inbox.store(build_updates(group, ben, "/top") + build_updates(other, ana, "/top") + joins)
     assert read_counter(services, "rejections", bound="inbox_full") == 7
 
 
@@ -311,7 +311,7 @@ async def test_updates_are_not_acknowledged_when_the_global_cap_is_reached(
     inbox: Inbox, group: Chat, ana: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("bot.telegram.inbound.routing.inbox.TOTAL_CAP", 3)
-    await inbox.take(build_updates(group, ana, "/top", 3))
+    await inbox.store(build_updates(group, ana, "/top", 3))
     assert not await inbox.is_accepting()
     async with handling(inbox):
         await wait_until(inbox.is_accepting, "the queue has room", poll_ms=50)
@@ -323,7 +323,7 @@ async def test_corrupt_redis_key_does_not_block_the_chat(
 ) -> None:
     round_ = await playing.round()
     await services.redis.lpush(redis_keys.draft(group.id, round_.id, ben.id), "damage")
-    await inbox.take(await build_tapped_guess(playing, group, ben))
+    await inbox.store(await build_tapped_guess(playing, group, ben))
     await handle_all(services, inbox)
     assert read_counter(services, "updates", outcome="failed") == 5
 
@@ -338,8 +338,8 @@ async def test_room_weights_apply_to_both_guess_and_update_queues(
         await room.post("/newgame")
         room_id = (await room.round()).room_id
         await set_room_limits(services, OLGA, room_id, {"weight": weight})
-        await inbox.take(build_crowd_updates(chat, await room.wrong(), people=10, each=10))
-        await inbox.take(build_updates(chat, ana, "/top", 100))
+        await inbox.store(build_crowd_updates(chat, await room.wrong(), people=10, each=10))
+        await inbox.store(build_updates(chat, ana, "/top", 100))
         weights[room_id] = weights[group_of_chat(chat.id)] = weight
     jobs = [*await claim(services, SCORING_BATCH), *await claim(services, SCORING_BATCH)]
     (lanes,) = services.updates.queues
@@ -354,8 +354,8 @@ async def test_account_deletion_removes_queued_updates_in_all_chats(
     services: Services, inbox: Inbox, group: Chat, ana: User, ben: User
 ) -> None:
     for chat, user in (group, ana), (group, ben), (group.telegram.private(ben), ben):
-        await inbox.take(build_updates(chat, user, "/top"))
-    await inbox.take(build_updates(group, ben, "/settings"))  # waits in the urgent group
+        await inbox.store(build_updates(chat, user, "/top"))
+    await inbox.store(build_updates(group, ben, "/settings"))  # waits in the urgent group
     request = Room(services, group.id).press(Account(ben.id, "Ben"))
     offer = DeletionOffer(ben.id, services.clock.now_ms() // 1_000 + 60)
     assert await accept_deletion(services, request, offer) is Outcome.DELETED
@@ -383,7 +383,7 @@ async def test_updates_are_not_acknowledged_during_database_outage(
             open_inbox(replace(services, database=database), telegram) as inbox,
             handling(inbox),
         ):
-            assert await inbox.take(updates)
+            assert await inbox.store(updates)
             await wait_until(lambda: inbox._worker.is_outage, "the outage is noticed")
             assert not await inbox.is_accepting()
             await proxy.listen()
@@ -404,8 +404,8 @@ async def test_newgame_after_endgame_works_when_bot_clock_is_ahead(
 ) -> None:
     pass_time(1_000)
     for _ in range(10):  # more than one claim takes
-        await inbox.take(build_updates(group, group.owner, "/endgame"))
-        await inbox.take(build_updates(group, group.owner, "/newgame"))
+        await inbox.store(build_updates(group, group.owner, "/endgame"))
+        await inbox.store(build_updates(group, group.owner, "/newgame"))
     await handle_all(services, inbox)
     assert (await playing.round()).number == 11
 
@@ -417,7 +417,7 @@ async def test_guess_parsing_exception_is_logged_with_traceback(
     (update,) = build_updates(group, group.owner, await playing.wrong())
     del update["message"]["from"]["first_name"]
     with capture_logs() as logs:
-        assert await inbox.take([update])
+        assert await inbox.store([update])
     (entry,) = [log for log in logs if log["event"] == "guess_fast_path_failed"]
     assert entry["exc_info"]
     assert await services.updates.count_jobs() == 1

@@ -61,7 +61,7 @@ async def batch(playing: Room, group: Chat) -> list[Json]:
 
 async def crash_after_saving(services: Services, telegram: FakeTelegram, batch: list[Json]) -> None:
     async with open_inbox(services, telegram) as crashing:  # closing it cancels the routing task
-        assert await crashing.take_poll(batch)
+        assert await crashing.store_poll(batch)
     assert await services.redis.exists(JOURNAL)
 
 
@@ -102,14 +102,14 @@ async def test_small_batch_makes_no_journal_call_even_with_much_conversation(
     await inbox.recover()
     await redis.set(JOURNAL, "makes every hash command fail")
     chatter = build_updates(group, group.owner, "Hello", 50)
-    assert await inbox.take_poll([*batch[1:], *chatter])
+    assert await inbox.store_poll([*batch[1:], *chatter])
 
 
 async def test_small_remainder_of_a_poll_is_journaled_during_an_overload(
     services: Services, telegram: FakeTelegram, batch: list[Json]
 ) -> None:
     async with open_inbox(services, telegram) as inbox:  # closing it cancels the routing task
-        assert await inbox.take_poll(batch[:1], is_overloaded=True)
+        assert await inbox.store_poll(batch[:1], is_overloaded=True)
     assert await services.redis.exists(JOURNAL)
 
 
@@ -141,7 +141,7 @@ async def test_restarted_bot_routes_saved_batch_once_and_before_newer_updates(
     routed_count: int,
 ) -> None:
     services = playing.services
-    await inbox.take(batch[:routed_count])
+    await inbox.store(batch[:routed_count])
     await crash_after_saving(services, group.telegram, batch)
     newer = await group.send(group.owner, await playing.wrong())
     async with run_bot(**choose_public_address() if is_webhook else {}):
@@ -218,8 +218,8 @@ async def test_former_leader_neither_overwrites_nor_deletes_the_batch_of_its_suc
     await inbox.recover()
     await crash_after_saving(playing.services, group.telegram, batch)
     of_successor = await redis.hgetall(JOURNAL)
-    assert await inbox.take_poll(stale)
-    assert await inbox.take([])
+    assert await inbox.store_poll(stale)
+    assert await inbox.store([])
     assert await redis.hgetall(JOURNAL) == of_successor
 
 
@@ -228,11 +228,11 @@ async def test_full_redis_postpones_new_batches_and_keeps_the_saved_one(
 ) -> None:
     newer = build_updates(group, group.owner, await playing.wrong())
     async with limit_memory(redis):
-        assert not await inbox.take_poll(batch)
+        assert not await inbox.store_poll(batch)
     await crash_after_saving(playing.services, group.telegram, batch)
     async with limit_memory(redis):
-        assert not await inbox.take(newer)
-    assert await inbox.take(newer)
+        assert not await inbox.store(newer)
+    assert await inbox.store(newer)
     await score_all(playing.services)
     assert await list_scored(playing.services) == list_message_ids([*batch, *newer])
 
@@ -243,10 +243,10 @@ async def test_batch_is_retried_after_redis_fails_during_routing(
 ) -> None:
     async with AsyncExitStack() as outage:
         async with lock_table(services.database, "players"):
-            assert await inbox.take_poll(batch)
+            assert await inbox.store_poll(batch)
             await outage.enter_async_context(limit_memory(redis))
-        assert not await inbox.take([])
-    assert await inbox.take([])
+        assert not await inbox.store([])
+    assert await inbox.store([])
     assert await score_all(services) == len(batch)
 
 
@@ -256,8 +256,8 @@ async def test_batch_goes_to_the_update_queue_while_the_database_hangs(
 ) -> None:
     monkeypatch.setattr("bot.telegram.inbound.routing.typed_guesses._SQL_TIMEOUT_S", 0.05)
     async with lock_table(services.database, "players"):
-        assert await inbox.take_poll(batch)
-        assert await inbox.take([])
+        assert await inbox.store_poll(batch)
+        assert await inbox.store([])
     await handle_all(services, inbox)
     assert await score_all(services) == len(batch)
 
@@ -266,7 +266,7 @@ async def test_batch_is_not_acknowledged_until_replicas_have_it(
     inbox: Inbox, batch: list[Json]
 ) -> None:
     inbox._journal._replicas = 1
-    assert not await inbox.take_poll(batch)
+    assert not await inbox.store_poll(batch)
 
 
 @pytest.mark.provokes_bug
@@ -281,8 +281,8 @@ async def test_only_the_update_that_triggers_a_routing_bug_is_skipped(
         return build_job(envelope)
 
     monkeypatch.setattr(update_queue, "build_job", build_with_bug)
-    assert await inbox.take_poll(commands)
-    assert await inbox.take([])
+    assert await inbox.store_poll(commands)
+    assert await inbox.store([])
     assert await services.updates.count_jobs() == LARGE_BATCH - 1
     assert not await services.redis.exists(JOURNAL)
 
@@ -290,7 +290,7 @@ async def test_only_the_update_that_triggers_a_routing_bug_is_skipped(
 @pytest.mark.provokes_bug
 async def test_unreadable_batch_does_not_block_polling(inbox: Inbox, redis: Redis) -> None:
     await redis.hset(JOURNAL, "damaged", "[{")
-    assert await inbox.take([])
+    assert await inbox.store([])
     assert not await redis.exists(JOURNAL)
 
 
@@ -328,8 +328,8 @@ async def test_guess_is_timestamped_before_it_waits_for_the_previous_batch(
 ) -> None:
     newer = build_updates(group, group.owner, await playing.wrong())
     async with lock_table(playing.services.database, "players"):
-        assert await inbox.take_poll(batch)
-        taking = asyncio.create_task(inbox.take(newer))
+        assert await inbox.store_poll(batch)
+        taking = asyncio.create_task(inbox.store(newer))
         await asyncio.sleep(0)  # let the task start
         pass_time(3_600_000)
     assert await taking
@@ -350,7 +350,7 @@ async def test_replayed_guess_never_counts_in_a_later_round_even_if_redelivered(
     await same_keyboard.post("/newgame fruits", message_id=1_000)
     second = await playing.round()
     assert (second.number, second.keyboard) == (2, first.keyboard)
-    assert await inbox.take(batch)
+    assert await inbox.store(batch)
     await handle_all(services, inbox)
     assert await score_all(services) == 0
     assert Reason.NO_ROUND not in [each.reason for each in await playing.messages(Refusal)]
@@ -361,7 +361,7 @@ async def test_replay_does_not_restore_a_player_who_was_deleted_after_guessing(
 ) -> None:
     services = playing.services
     batch = build_updates(group, ben, await playing.wrong(), LARGE_BATCH)
-    await inbox.take(batch)
+    await inbox.store(batch)
     await crash_after_saving(services, group.telegram, batch)
     await press_delete(playing, Account(ben.id, "Ben"))
     await inbox.recover()

@@ -16,10 +16,10 @@ async def test_correct_guess_inside_a_sentence_wins_and_later_duplicate_is_rejec
     services: Services, inbox: Inbox, playing: Room, group: Chat, ben: User
 ) -> None:
     text = f"maybe {await playing.secret()}? 🤔"
-    await inbox.take(build_updates(group, ben, text))
+    await inbox.store(build_updates(group, ben, text))
     await score_all(services)
     assert await playing.is_over()
-    await inbox.take(build_updates(group, group.owner, text))
+    await inbox.store(build_updates(group, group.owner, text))
     await handle_all(services, inbox)
     assert [refusal.reason for refusal in await playing.messages(Refusal)] == [Reason.TOO_LATE]
 
@@ -36,8 +36,8 @@ async def test_conversation_resembling_a_guess_is_not_enqueued(
     await playing.post(command)
     for row in rows:
         text = "for lunch: " + "".join(round_.theme.emoji_of(row)) + "😋"
-        await inbox.take(build_updates(group, group.owner, text))
-        await inbox.take(build_updates(group, ANONYMOUS_ADMIN, text))
+        await inbox.store(build_updates(group, group.owner, text))
+        await inbox.store(build_updates(group, ANONYMOUS_ADMIN, text))
     assert await services.updates.count_jobs() == 0
     assert await services.guesses.count_jobs() == 0
 
@@ -58,7 +58,7 @@ async def test_command_with_bot_mention_is_treated_as_addressed_to_the_bot(
     services: Services, inbox: Inbox, group: Chat, text: str, minutes: int
 ) -> None:
     """Without a round, a bare /pause is ignored because it may be meant for a music bot."""
-    await inbox.take(build_updates(group, group.owner, text))
+    await inbox.store(build_updates(group, group.owner, text))
     await handle_all(services, inbox)
     (paused,) = await Room(services, group.id).messages(AdminAction)
     assert paused.duration_ms == minutes * 60_000
@@ -79,5 +79,5 @@ async def test_command_with_bot_mention_is_treated_as_addressed_to_the_bot(
 async def test_other_mentions_are_not_enqueued(
     services: Services, inbox: Inbox, group: Chat, text: str
 ) -> None:
-    await inbox.take(build_updates(group, group.owner, text))
+    await inbox.store(build_updates(group, group.owner, text))
     assert await services.updates.count_jobs() == 0
