@@ -52,7 +52,7 @@ def sanitize_update(update: Json, bot_username: str) -> Json:
                 sanitized["my_chat_member"] = _sanitize_membership(change)
             case {"chat_member": change}:
                 sanitized["chat_member"] = _sanitize_membership(change)
-    except (AttributeError, KeyError, TypeError):
+    except Exception:  # Telegram would redeliver the update forever
         _log.exception("unreadable_update", update_id=sanitized.get("update_id"))
     return sanitized
 

@@ -7,7 +7,7 @@ from typing import Final, Literal
 from async_lru import alru_cache
 
 from bot.telegram.client.api import Json
-from bot.telegram.inbound.parsing.envelopes import UpdateKind, read_envelope
+from bot.telegram.inbound.parsing.envelopes import UpdateKind
 from bot.telegram.inbound.routing.journal import Journal
 from bot.telegram.inbound.routing.router import Router
 from engine import retries
@@ -65,12 +65,10 @@ class Inbox:
 
     async def recover(self) -> None:
         """Route everything in the journal. During an outage, the next ``store`` does so instead."""
-        self._journal.needs_replay = True
-        await self._attempt(self._journal.flush())
+        await self._attempt(self._journal.replay())
 
     async def _store(self, updates: Sequence[Json], min_journaled: float) -> None:
-        now_ms = self._services.clock.now_ms()
-        envelopes = [read_envelope(update, now_ms) for update in updates]
+        envelopes = self._router.read_envelopes(updates, self._services.clock.now_ms())
         await self._journal.flush()
         envelopes = self._journal.drop_replayed(envelopes)
         for_game = [each for each in envelopes if each.kind is not UpdateKind.CHATTER]

@@ -13,7 +13,7 @@ from typing import Any, Final
 import structlog
 from cachetools import TTLCache
 
-from bot.telegram.inbound.parsing.envelopes import Envelope, read_envelope
+from bot.telegram.inbound.parsing.envelopes import Envelope
 from bot.telegram.inbound.routing.router import Router
 from engine import ids
 from engine.lanes.server import COMMON_TAG, Server
@@ -32,10 +32,8 @@ class Journal:
 
     Each batch has its own ID and is deleted only after routing, so a stalled former leader can't
     overwrite or discard the batch of its successor. Two processes may route the same batch, which
-    is safe because routing is idempotent.
-
-    Attributes:
-        needs_replay: Whether Redis may hold a batch that no process is routing.
+    never counts a guess twice. However, the second one may accept a guess that the first refused,
+    for example if the room was resumed in between.
     """
 
     def __init__(self, services: Services, router: Router, replicas: int) -> None:
@@ -45,7 +43,8 @@ class Journal:
         self._routing: asyncio.Task[None] | None = None
         self._swept_batch_ids: set[bytes] = set()
         self._replayed_job_ids = TTLCache[str, None](1_000, ttl=3_600)
-        self.needs_replay = True
+        self._needs_replay = True
+        """Whether Redis may hold a batch that no process is routing."""
 
     async def save_and_route(self, envelopes: Sequence[Envelope]) -> None:
         """Make a batch durable, and start routing it in the background. Call ``flush`` first.
@@ -59,9 +58,9 @@ class Journal:
         try:
             await server.run_replicated(self._replicas, ("HSET", JOURNAL, batch_id, payload))
         except Exception:
-            self.needs_replay = True  # Redis may have stored the batch anyway
+            self._needs_replay = True  # Redis may have stored the batch anyway
             raise
-        self._routing = self._services.background.create_task(self._route(batch_id))
+        self._routing = self._services.background.create_task(self._route_in_background(batch_id))
 
     async def flush(self) -> None:
         """Wait until all saved updates are in the queues. This normally makes no Redis call.
@@ -71,10 +70,15 @@ class Journal:
         """
         if self._routing is not None:
             await self._routing
-        if self.needs_replay:
+        if self._needs_replay:
             for batch_id in sorted(await self._list_batch_ids()):
                 await self._replay(batch_id)
-            self.needs_replay = False
+            self._needs_replay = False
+
+    async def replay(self) -> None:
+        """Like ``flush``, but also look for batches that other processes have left behind."""
+        self._needs_replay = True
+        await self.flush()
 
     def drop_replayed(self, envelopes: list[Envelope]) -> list[Envelope]:
         """Return the updates that this process has not recently replayed.
@@ -100,43 +104,29 @@ class Journal:
         batch_ids: Any = await self._services.redis.hkeys(JOURNAL)
         return set(batch_ids)
 
-    async def _route(self, batch_id: bytes) -> None:
+    async def _route_in_background(self, batch_id: bytes) -> None:
         try:
-            # Reading the batch back lets the next poll leave before routing occupies the CPU. It
-            # also keeps a stalled process from repeating a batch that its successor has routed.
-            envelopes = await self._read(batch_id)
-            await self._router.route(envelopes)
-            await self._services.redis.hdel(JOURNAL, batch_id)
+            await self._route(batch_id)
         except Exception as error:  # noqa: BLE001 - the next flush retries the batch
             errors.log_error(error, bug_event="routing_failed", outage_event="update_postponed")
-            self.needs_replay = True
+            self._needs_replay = True
 
     async def _replay(self, batch_id: bytes) -> None:
-        """Like ``_route``, but skip any update that triggers a bug, so it can't block polling."""
-        envelopes = await self._read(batch_id)
-        if not await self._try_routing(envelopes, "routing_failed"):
-            for envelope in envelopes:
-                await self._try_routing([envelope], "update_failed")
+        envelopes = await self._route(batch_id)
         self._replayed_job_ids.update((each.job_id, None) for each in envelopes)
-        await self._services.redis.hdel(JOURNAL, batch_id)
         _log.info("batch_replayed", count=len(envelopes))
 
-    async def _read(self, batch_id: bytes) -> list[Envelope]:
-        """Return the updates with their original receive time, or none if already routed."""
+    async def _route(self, batch_id: bytes) -> list[Envelope]:
+        """Route and delete a batch. Return its updates, or none if it was already routed."""
+        # Reading the batch back lets the next poll leave before routing occupies the CPU. It also
+        # keeps a stalled process from repeating a batch that its successor has routed.
         payload = await self._services.redis.hget(JOURNAL, batch_id)
         try:
-            return [read_envelope(update) for update in json.loads(payload or "[]")]
+            updates = json.loads(payload or "[]")
         except ValueError:
             _log.exception("unreadable_batch")
-            return []
-
-    async def _try_routing(self, envelopes: Sequence[Envelope], bug_event: str) -> bool:
-        """Route updates. Return False after a bug, and re-raise any outage error."""
-        try:
-            await self._router.route(envelopes)
-        except Exception as error:
-            if errors.is_server_error(error):
-                raise
-            _log.exception(bug_event, update_ids=[each.update["update_id"] for each in envelopes])
-            return False
-        return True
+            updates = []
+        envelopes = self._router.read_envelopes(updates, received_ms=None)  # keeps the saved time
+        await self._router.route(envelopes)
+        await self._services.redis.hdel(JOURNAL, batch_id)
+        return envelopes

@@ -14,20 +14,26 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Sequence
 
+import structlog
+
 from bot.telegram.client.admins import ChatAdmins
+from bot.telegram.client.api import Json
 from bot.telegram.client.boards import RecentMessages
-from bot.telegram.inbound.parsing.envelopes import Envelope
+from bot.telegram.inbound.parsing.envelopes import Envelope, read_envelope
 from bot.telegram.inbound.parsing.senders import locate_message
 from bot.telegram.inbound.routing.typed_guesses import TypedGuesses
 from bot.telegram.inbound.routing.update_queue import UpdateQueue
+from engine.service.core import errors
 from engine.service.core.context import Outcome, Services
 from engine.service.core.updates import CHAT_CAP, REFUSED_GUESSES_CAP
 from engine.service.play.intake import GuessIntake
 from engine.service.play.validation import Route
 
+_log = structlog.get_logger(__name__)
+
 
 class Router:
-    """Enqueues batches of updates. It is idempotent, and makes no Bot API calls."""
+    """Enqueues batches of updates. Repeating a batch adds no duplicates. Makes no Bot API calls."""
 
     def __init__(self, services: Services, admins: ChatAdmins) -> None:
         self._services = services
@@ -35,8 +41,41 @@ class Router:
         self._queue = UpdateQueue(services, admins)
         self._recent_messages = RecentMessages(services.redis)
 
+    def read_envelopes(self, updates: Sequence[Json], received_ms: int | None) -> list[Envelope]:
+        """Apply ``read_envelope`` to each update, and skip any that triggers a bug."""
+        envelopes = []
+        for update in updates:
+            try:
+                envelopes.append(read_envelope(update, received_ms))
+            except Exception:  # noqa: BLE001 - Telegram would redeliver the update forever
+                self._report_skipped(update)
+        return envelopes
+
     async def route(self, envelopes: Sequence[Envelope]) -> None:
-        """Enqueue valid guesses for scoring, and other game updates for ``UpdateWorker``."""
+        """Enqueue valid guesses for scoring, and other game updates for ``UpdateWorker``.
+
+        An update that triggers a bug is skipped, so that it can't block the others.
+
+        Raises:
+            Exception: If Redis or the database is unavailable. Route the whole batch again later.
+        """
+        try:
+            await self._enqueue(envelopes)
+        except Exception as error:
+            if errors.is_server_error(error):
+                raise
+            if len(envelopes) == 1:
+                self._report_skipped(envelopes[0].update)
+                return
+            _log.exception("routing_failed")
+            for envelope in envelopes:
+                await self.route([envelope])
+
+    def _report_skipped(self, update: Json) -> None:
+        _log.exception("update_failed", update_id=update.get("update_id"))
+        self._services.metrics.updates.labels("failed").inc()
+
+    async def _enqueue(self, envelopes: Sequence[Envelope]) -> None:
         by_route = await self._typed_guesses.submit(envelopes)
         self._services.metrics.updates.labels(Outcome.ACCEPTED).inc(
             len(by_route[Route.GUESS_QUEUE])

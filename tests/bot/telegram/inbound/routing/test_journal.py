@@ -16,14 +16,14 @@ from bot.runtime import redis_dump
 from bot.telegram.client.api import Json, open_bot
 from bot.telegram.inbound.parsing.envelopes import Envelope
 from bot.telegram.inbound.parsing.sanitizer import sanitize_update
-from bot.telegram.inbound.routing import journal, update_queue
+from bot.telegram.inbound.routing import journal, router, update_queue
 from bot.telegram.inbound.routing.inbox import LARGE_BATCH, Inbox
 from engine.game.messages import Reason, Refusal
 from engine.game.model import Account
-from engine.lanes import Submission
 from engine.redis_keys import JOURNAL, POLLING_LOCK
 from engine.service.core.context import Services
 from engine.service.core.directory import read_player
+from engine.service.core.heartbeat import ProcessEvent
 from engine.store.tables import guesses
 from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, Fault, User
 from testbed.room import Room, score_all
@@ -191,7 +191,7 @@ async def test_stopping_leader_empties_the_journal_even_if_routing_had_failed(
             await stack.enter_async_context(running(poller.run))
             await telegram.updates.wait_until_acknowledged()
             await stack.enter_async_context(limit_memory(redis))
-        await wait_until(lambda: poller._inbox._journal.needs_replay, "routing has failed")
+        await wait_until(lambda: poller._inbox._journal._needs_replay, "routing has failed")
     assert not await services.redis.exists(JOURNAL)
     assert await services.guesses.count_jobs() == LARGE_BATCH
 
@@ -270,21 +270,38 @@ async def test_batch_is_not_acknowledged_until_replicas_have_it(
 
 
 @pytest.mark.provokes_bug
+@pytest.mark.parametrize("faulty_step", ["read_envelope", "build_job"])
+@pytest.mark.parametrize(
+    ("count", "is_webhook"),
+    [(3, False), (LARGE_BATCH + 1, False), (3, True)],
+    ids=["small poll", "large poll", "webhook"],
+)
 async def test_only_the_update_that_triggers_a_routing_bug_is_skipped(
-    inbox: Inbox, services: Services, group: Chat, monkeypatch: pytest.MonkeyPatch
+    run_bot: RunBot,
+    services: Services,
+    telegram: FakeTelegram,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    faulty_step: str,
+    count: int,
+    is_webhook: bool,
 ) -> None:
-    commands = build_updates(group, group.owner, "/top", LARGE_BATCH)
-    build_job = update_queue.build_job
+    chats = [telegram.private(telegram.user("Player")) for _ in range(count)]
+    messages = [await chat.send(chat.owner, "/rules") for chat in chats]
+    module = router if faulty_step == "read_envelope" else update_queue
+    step = getattr(module, faulty_step)
 
-    def build_with_bug(envelope: Envelope) -> Submission:
-        assert envelope.update["update_id"] != commands[7]["update_id"]
-        return build_job(envelope)
+    def step_with_bug(item: Json | Envelope, *arguments: object) -> object:
+        update = item.update if isinstance(item, Envelope) else item
+        assert update["update_id"] != messages[1].update["update_id"]
+        return step(item, *arguments)
 
-    monkeypatch.setattr(update_queue, "build_job", build_with_bug)
-    assert await inbox.store_poll(commands)
-    assert await inbox.store([])
-    assert await services.updates.count_jobs() == LARGE_BATCH - 1
-    assert not await services.redis.exists(JOURNAL)
+    monkeypatch.setattr(module, faulty_step, step_with_bug)
+    async with run_bot(**choose_public_address() if is_webhook else {}):
+        await wait_until(lambda: sum(bool(chat.sent) for chat in chats) == count - 1, "it replies")
+        await wait_until_idle(telegram, services.redis)
+    assert not chats[1].sent
+    assert ProcessEvent.FAILED in (await services.read_processes()).events
 
 
 @pytest.mark.provokes_bug
