@@ -23,7 +23,8 @@ from typing import Final
 from cachetools import TTLCache
 from redis.exceptions import OutOfMemoryError
 
-from bot.telegram.client.admins import ChatAdmins
+from bot.dispatcher import CommandDispatcher
+from bot.telegram.client.telegram_client import TelegramClient
 from bot.telegram.inbound.handling.handlers import UpdateProcessor
 from bot.telegram.inbound.parsing.envelopes import Envelope, read_envelope
 from bot.telegram.inbound.routing.refusals import RefusedUpdates
@@ -65,8 +66,8 @@ class UpdateWorker(PartitionWorkers):
     def __init__(
         self,
         services: Services,
-        processor: UpdateProcessor,
-        admins: ChatAdmins,
+        client: TelegramClient,
+        commands: CommandDispatcher,
         is_flooding: Callable[[int], bool] = lambda _: False,
     ) -> None:
         super().__init__(
@@ -82,8 +83,8 @@ class UpdateWorker(PartitionWorkers):
             for lanes in services.updates.queues
         )
         self._services = services
-        self._processor = processor
-        self._admins = admins
+        self._processor = UpdateProcessor(services, client, commands)
+        self._admins = client.admins
         self._is_flooding = is_flooding
         self._refused = RefusedUpdates(services)
         self._handled = TTLCache[str, None](10_000, ttl=600)

@@ -9,7 +9,6 @@ from itertools import chain
 from typing import Final
 
 import structlog
-from telegram import Update
 from telegram.constants import ChatType, MessageAttachmentType
 
 from bot.command_parser import find_command, sanitize_input
@@ -18,12 +17,7 @@ from bot.telegram.client.api import Json
 from bot.telegram.inbound.parsing.envelopes import IS_ON_BOARD
 from engine.game.parsing import OMITTED
 
-ALLOWED_UPDATES: Final = (
-    Update.MESSAGE,
-    Update.CALLBACK_QUERY,
-    Update.MY_CHAT_MEMBER,
-    Update.CHAT_MEMBER,
-)
+ALLOWED_UPDATES: Final = ("message", "callback_query", "my_chat_member", "chat_member")
 """The kinds of update that we ask Telegram for. ``sanitize_update`` keeps no others."""
 _MESSAGE_NUMBERS: Final = (
     "message_id",
@@ -52,7 +46,7 @@ def sanitize_update(update: Json, bot_username: str) -> Json:
                 sanitized["my_chat_member"] = _sanitize_membership(change)
             case {"chat_member": change}:
                 sanitized["chat_member"] = _sanitize_membership(change)
-    except Exception:  # Telegram would redeliver the update forever
+    except Exception:  # noqa: BLE001 - Telegram would redeliver the update forever
         _log.exception("unreadable_update", update_id=sanitized.get("update_id"))
     return sanitized
 

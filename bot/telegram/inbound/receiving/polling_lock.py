@@ -9,7 +9,9 @@ from typing import Final
 from redis.asyncio.lock import Lock
 from redis.exceptions import LockError
 
-from engine.lanes import REDIS_ERRORS
+from bot.settings import Settings
+from engine import redis_keys
+from engine.lanes import REDIS_ERRORS, RedisClient
 
 LOCK_S: Final = 3
 """TTL of the polling lock. If the leader crashes, a standby takes over after this time."""
@@ -23,10 +25,6 @@ class PollingLock:
     """An expiring lock. It is shorter than a long poll, so hold it inside ``keep_renewed``.
 
     ``lock`` is None in single-process installations, where polling is always allowed.
-
-    Attributes:
-        term: The number of times that this process has acquired the lock. Another process may have
-            polled between two terms.
     """
 
     def __init__(self, lock: Lock | None) -> None:
@@ -34,23 +32,21 @@ class PollingLock:
         self._is_owner = False
         self._renewed_s = 0.0
         self.is_shared: Final = lock is not None
-        self.term = 0
 
-    async def try_hold(self, wait_s: float = 0) -> bool:
-        """Keep or acquire the lock. Return False if another process holds it for ``wait_s``."""
-        if self._lock is None or await self.is_held():
+    async def try_acquire(self, wait_s: float = 0) -> bool:
+        """Acquire the lock. Return False if another process holds it for ``wait_s``."""
+        if self._lock is None:
             return True
         started_s = time.monotonic()
         if not await self._lock.acquire(blocking_timeout=wait_s):
             return False
         self._is_owner = True
         self._renewed_s = started_s
-        self.term += 1
         return True
 
-    async def is_held(self) -> bool:
-        """Return whether this process holds the lock. Redis is asked only if a renewal is late."""
-        if time.monotonic() > self._renewed_s + _TRUSTED_S:
+    async def is_held(self, *, is_in_doubt: bool = False) -> bool:
+        """Return whether this process holds the lock. Asks Redis if in doubt or renewal is late."""
+        if is_in_doubt or time.monotonic() > self._renewed_s + _TRUSTED_S:
             await self._renew()
         return self._lock is None or self._is_owner
 
@@ -89,3 +85,9 @@ class PollingLock:
             self._is_owner = False
         else:
             self._renewed_s = started_s
+
+
+def build_polling_lock(settings: Settings, redis: RedisClient) -> PollingLock:
+    if settings.redis_url is None:  # only one bot process can use the embedded Valkey
+        return PollingLock(None)
+    return PollingLock(redis.lock(redis_keys.POLLING_LOCK, timeout=LOCK_S))

@@ -7,7 +7,6 @@ ID, so we can recognize it even if the host changes.
 import asyncio
 import time
 from contextlib import suppress
-from functools import partial
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -17,7 +16,7 @@ from telegram.error import Conflict, NetworkError, TelegramError
 from bot.errors import ExitCode, OtherPollerError, ProgramError
 from bot.settings import Settings
 from bot.telegram.client.retries import attempt_call, retry_telegram
-from bot.telegram.inbound.receiving.polling_lock import PollingLock
+from bot.telegram.inbound.receiving.polling_lock import build_polling_lock
 from engine import redis_keys
 from engine.lanes import REDIS_ERRORS, RedisClient, write_even_if_full
 from engine.service.core import heartbeat
@@ -73,21 +72,24 @@ class UpdateMode:
     abandoned webhook expires.
     """
 
-    def __init__(self, urls: WebhookUrls, bot: Bot, redis: RedisClient) -> None:
-        self.urls = urls
+    def __init__(
+        self, settings: Settings, installation_id: str, bot: Bot, redis: RedisClient
+    ) -> None:
+        self.urls = WebhookUrls(settings, installation_id)
+        self._probe_lock = build_polling_lock(settings, redis)
         self.is_starting = True
         self._bot = bot
         self._redis = redis
         self._changed_at: list[float] = []
 
-    async def refuse_other_receiver(self, polling_lock: PollingLock, stop: asyncio.Event) -> None:
+    async def refuse_other_receiver(self, stop: asyncio.Event) -> None:
         """Check that no other installation is receiving updates, without acknowledging any.
 
         Raises:
             ProgramError: If another installation is polling or has set a webhook.
         """
-        check = partial(self._check_receivers, polling_lock)
-        await retry_telegram("telegram_unavailable", stop)(attempt_call, check, stop)
+        retry = retry_telegram("telegram_unavailable", stop)
+        await retry(attempt_call, self._check_receivers, stop)
 
     async def has_foreign_webhook(self) -> bool:
         """Return whether another installation has set the webhook, or False if the call fails."""
@@ -97,7 +99,12 @@ class UpdateMode:
             return False
         return self.urls.is_foreign(info.url)
 
-    async def _check_receivers(self, polling_lock: PollingLock) -> None:
+    async def has_other_bots(self) -> bool:
+        """Return whether another bot process of this installation has a recent heartbeat."""
+        processes = await heartbeat.read_processes(self._redis)
+        return processes.roles["bot"] > 1
+
+    async def _check_receivers(self) -> None:
         info = await self._bot.get_webhook_info()
         self._refuse_foreign(info.url)
         if info.url:
@@ -106,20 +113,19 @@ class UpdateMode:
         # for example because it is out of memory, the probe is skipped.
         with suppress(*REDIS_ERRORS):
             # Another process may be running its own probe. We can't see its result, so wait.
-            if await polling_lock.try_hold(wait_s=_MAX_TRIAL_POLLS * _TRIAL_POLL_S):
-                async with polling_lock.keep_renewed():
-                    await self._refuse_other_poller(polling_lock)
+            if await self._probe_lock.try_acquire(wait_s=_MAX_TRIAL_POLLS * _TRIAL_POLL_S):
+                async with self._probe_lock.keep_renewed():
+                    await self._refuse_other_poller()
 
-    async def _refuse_other_poller(self, polling_lock: PollingLock) -> None:
+    async def _refuse_other_poller(self) -> None:
         """Raise ``OtherPollerError`` if another program is polling."""
-        if not await self._detect_conflict(polling_lock):
+        if not await self._detect_conflict():
             return
         # If one of our own processes has stalled, its last poll may have caused that conflict.
-        processes = await heartbeat.read_processes(self._redis)
-        if processes.roles["bot"] <= 1 or await self._detect_conflict(polling_lock):
+        if not await self.has_other_bots() or await self._detect_conflict():
             raise OtherPollerError
 
-    async def _detect_conflict(self, polling_lock: PollingLock) -> bool:
+    async def _detect_conflict(self) -> bool:
         """Probe with getUpdates. Return True if it is interrupted although we hold the lock.
 
         Our request interrupts the other poller, whose next request then interrupts ours with a
@@ -129,13 +135,13 @@ class UpdateMode:
         fields = {"limit": 1, "timeout": _TRIAL_POLL_S}
         try:
             for _ in range(_MAX_TRIAL_POLLS):  # a pending update makes the probe return early
-                if not await polling_lock.is_held():
+                if not await self._probe_lock.is_held():
                     break
                 if not await self._bot.do_api_request("getupdates", fields):
                     break
         except Conflict as error:
             if is_other_poller(error):
-                return await polling_lock.is_held()
+                return await self._probe_lock.is_held(is_in_doubt=True)
             raise  # a webhook was just set, which the retry will detect
         except NetworkError:
             pass  # start anyway, so that the health checks can report failing polls

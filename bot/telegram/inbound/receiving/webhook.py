@@ -51,18 +51,10 @@ class Webhook:
     """
 
     def __init__(
-        self,
-        settings: Settings,
-        services: Services,
-        bot: Bot,
-        inbox: Inbox,
-        update_mode: UpdateMode,
-        *,
-        check_s: float | None = None,
+        self, settings: Settings, services: Services, bot: Bot, inbox: Inbox, mode: UpdateMode
     ) -> None:
-        self._check_s = check_s or _CHECK_S
-        self._update_mode = update_mode
-        self._url = update_mode.urls.wanted
+        self._update_mode = mode
+        self._url = mode.urls.wanted
         self._secret = settings.webhook_secret
         self._bot = bot
         self._inbox = inbox
@@ -111,7 +103,7 @@ class Webhook:
             ProgramError: If Telegram rejects the token, or another installation is using it.
         """
         await self._check_with_retries(stop)
-        await repeat(self._check_with_retries, self._check_s, stop, stop, fatal=ProgramError)
+        await repeat(self._check_with_retries, _CHECK_S, stop, stop, fatal=ProgramError)
 
     async def _check_with_retries(self, stop: asyncio.Event) -> None:
         retry = retry_telegram("webhook_failed", stop)

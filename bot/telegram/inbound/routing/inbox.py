@@ -1,17 +1,18 @@
 """Stores updates from polling or the webhook before they are acknowledged to Telegram."""
 
 import math
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, Literal
 
 from async_lru import alru_cache
 
+from bot.telegram.client.admins import ChatAdmins
 from bot.telegram.client.api import Json
 from bot.telegram.inbound.parsing.envelopes import UpdateKind
 from bot.telegram.inbound.routing.journal import Journal
 from bot.telegram.inbound.routing.router import Router
 from engine import retries
-from engine.lanes import REDIS_ERRORS, PartitionWorkers
+from engine.lanes import REDIS_ERRORS
 from engine.service.core import errors
 from engine.service.core.context import Services
 from engine.service.core.updates import TOTAL_CAP
@@ -24,20 +25,24 @@ Conversation doesn't count, because routing it takes almost no time.
 
 
 class Inbox:
-    """Stores batches of incoming updates. Check ``is_accepting`` before fetching a batch."""
+    """Stores batches of incoming updates. Check ``is_accepting`` before fetching a batch.
+
+    ``is_outage`` tells whether the update worker is waiting for Redis or the database.
+    """
 
     def __init__(
-        self, services: Services, router: Router, journal: Journal, worker: PartitionWorkers
+        self, services: Services, admins: ChatAdmins, replicas: int, is_outage: Callable[[], bool]
     ) -> None:
         self._services = services
-        self._router = router
-        self._journal = journal
-        self._worker = worker
+        self._router = Router(services, admins)
+        self._journal = Journal(services, self._router, replicas)
+        self._is_outage = is_outage
+        self.run_sweeper: Final = self._journal.run_sweeper
         self._count_updates = alru_cache(ttl=1)(services.updates.count_jobs)
 
     async def is_accepting(self) -> bool:
         """Return False if Redis or the database is unavailable, or the update queue is full."""
-        if self._worker.is_outage:
+        if self._is_outage():
             return self._postpone("Redis or the database is unavailable; see worker_waits")
         try:
             depth = await self._count_updates()

@@ -62,10 +62,8 @@ class TypedGuesses:
 
     def _remember_former_chats(self, envelopes: Sequence[Envelope]) -> None:
         for envelope in envelopes:
-            if "migrate_from_chat_id" in envelope.content:
-                self._former_tg_chat_ids[envelope.tg_chat_id] = envelope.content[
-                    "migrate_from_chat_id"
-                ]
+            if former_tg_chat_id := envelope.content.get("migrate_from_chat_id"):
+                self._former_tg_chat_ids[envelope.tg_chat_id] = former_tg_chat_id
 
     async def _retry_in_former_chats(
         self, texts: Mapping[Envelope, TypedText], results: Mapping[Envelope, Route]
@@ -77,10 +75,8 @@ class TypedGuesses:
         """
         moved = {}
         for envelope, text in texts.items():
-            is_chatter = results[envelope] is Route.NOWHERE
-            if is_chatter and (
-                former_tg_chat_id := self._former_tg_chat_ids.get(envelope.tg_chat_id)
-            ):
+            former_tg_chat_id = self._former_tg_chat_ids.get(envelope.tg_chat_id)
+            if former_tg_chat_id and results[envelope] is Route.NOWHERE:
                 request = replace(text.request, location=ChatLocation(former_tg_chat_id))
                 moved[envelope] = text._replace(request=request)
         return await self._submit_texts(moved)

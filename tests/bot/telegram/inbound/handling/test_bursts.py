@@ -11,6 +11,7 @@ from engine.service.core.context import Services
 from testbed.fake_telegram import Chat, FakeTelegram
 from testbed.room import Room, score_all
 from testbed.waiting import wait_until
+from tests.bot.running import InboxWithWorker
 from tests.bot.telegram.inbound import entry
 from tests.support.command_slots import occupy_slots
 
@@ -77,7 +78,10 @@ async def test_member_left_update_is_not_blocked_by_group_commands(
 
 
 async def test_outage_releases_waiting_commands_without_trying_them(
-    services: Services, inbox: Inbox, telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch
+    services: Services,
+    inbox: InboxWithWorker,
+    telegram: FakeTelegram,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def has_in_flight(count: int) -> bool:
         return (await services.updates.stats()).in_flight == count
@@ -89,6 +93,6 @@ async def test_outage_releases_waiting_commands_without_trying_them(
             await wait_until(partial(has_in_flight, 1), "the command is claimed")
             # Only the health check fails, so the command would succeed if the worker tried it.
             monkeypatch.setattr(services.database._engine, "_damage", "a bad page")
-            assert await inbox._worker._workers[0]._detect_outage()
+            assert await inbox.worker._workers[0]._detect_outage()
         await wait_until(partial(has_in_flight, 0), "the command is released")
     assert await services.updates.count_jobs() == 1

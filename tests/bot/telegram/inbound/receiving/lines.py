@@ -14,10 +14,8 @@ from unittest.mock import patch
 from telegram.error import NetworkError, TimedOut
 
 from bot.telegram.client.api import CutResponseError, Json, NoResponseError
-from bot.telegram.inbound.receiving.poller_election import PollerElection
 from bot.telegram.inbound.receiving.polling import Poller
-from bot.telegram.inbound.receiving.polling_lock import LOCK_S, PollingLock
-from bot.telegram.inbound.receiving.shedding import Shedder
+from bot.telegram.inbound.receiving.polling_lock import LOCK_S
 from engine.service.core.metrics import Metrics
 
 _MAX_S: Final = 900
@@ -184,12 +182,13 @@ async def _poll_all(line: Line, clock: _Clock, seed: int) -> dict[int, float]:
     telegram: Any = _Telegram(line, clock, seed)
     recorder: Any = _Recorder(clock)
     shared = SimpleNamespace(until_s=0)
+    redis = SimpleNamespace(lock=lambda *_, **__: _Lock(shared, clock))
+    services: Any = SimpleNamespace(redis=redis, clock=recorder, metrics=Metrics())
+    settings: Any = SimpleNamespace(redis_url="shared" if line.bots > 1 else None)
     stop = asyncio.Event()
     async with asyncio.TaskGroup() as tasks:
         for _ in range(line.bots):
-            lock: Any = _Lock(shared, clock) if line.bots > 1 else None
-            election = PollerElection(telegram, recorder, PollingLock(lock))
-            poller = Poller(telegram, recorder, election, Shedder(Metrics()), recorder)
+            poller = Poller(settings, services, telegram, recorder, recorder)
             tasks.create_task(poller.run(stop))
         while clock.now_s < _MAX_S and len(recorder.received_s) < len(line.updates):  # noqa: ASYNC110 - the time is virtual
             await asyncio.sleep(1)

@@ -11,7 +11,6 @@ from bot.errors import OtherPollerError
 from bot.settings import load_settings
 from bot.telegram.client.api import open_bot
 from bot.telegram.inbound.receiving import polling, polling_lock, update_mode
-from bot.telegram.inbound.receiving.poller_election import PollerState
 from bot.telegram.inbound.receiving.polling_lock import PollingLock
 from engine.redis_keys import POLLING_LOCK
 from engine.service.core.context import Services
@@ -69,8 +68,50 @@ async def test_conflicts_from_leader_changes_are_not_mistaken_for_another_instal
             await wait_for_poll(telegram)
             await redis.set(POLLING_LOCK, "the next leader")
             await api.get_updates()
-            await wait_until(lambda: poller.election.state is PollerState.STANDBY, "it stands by")
+            await wait_until(lambda: poller.is_standby, "it stands by")
             await redis.delete(POLLING_LOCK)
+
+
+async def test_conflicts_are_not_fatal_while_another_bot_process_is_running(
+    services: Services, api: Bot, lock: PollingLock, telegram: FakeTelegram
+) -> None:
+    """During a Sentinel failover, each process can hold the lock on a different primary."""
+    await report_process(services, "bot bot")
+    async with running(build_poller(services, api, lock).run):
+        for _ in range(3):
+            await wait_for_poll(telegram)
+            await api.get_updates()
+        await wait_for_poll(telegram)
+
+
+async def test_only_bot_process_exits_if_another_installation_polls(
+    services: Services, api: Bot, lock: PollingLock, telegram: FakeTelegram
+) -> None:
+    await report_process(services, "bot")
+    running_poller = asyncio.create_task(build_poller(services, api, lock).run(asyncio.Event()))
+    for _ in range(2):
+        await wait_for_poll(telegram)
+        await api.get_updates()
+    with pytest.raises(OtherPollerError):
+        await running_poller
+
+
+async def test_leader_notices_at_its_first_conflict_that_the_lock_expired_early(
+    services: Services,
+    api: Bot,
+    lock: PollingLock,
+    telegram: FakeTelegram,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A large step of the Redis clock also expires the heartbeats of the other processes."""
+    monkeypatch.setattr(polling_lock, "_TRUSTED_S", 600)
+    monkeypatch.setattr(polling_lock, "_RENEW_INTERVAL_S", 600)
+    poller = build_poller(services, api, lock)
+    async with running(poller.run):
+        await wait_for_poll(telegram)
+        await services.redis.set(POLLING_LOCK, "the next leader")
+        await api.get_updates()
+        await wait_until(lambda: poller.is_standby, "it stands by")
 
 
 async def test_former_leader_leaves_a_fetched_update_to_its_successor(
@@ -81,7 +122,7 @@ async def test_former_leader_leaves_a_fetched_update_to_its_successor(
         await wait_for_poll(group.telegram)
         await redis.set(POLLING_LOCK, "the next leader")
         await group.send(group.owner, "/rules")
-        await wait_until(lambda: poller.election.state is PollerState.STANDBY, "it stands by")
+        await wait_until(lambda: poller.is_standby, "it stands by")
     assert await services.updates.count_jobs() == 0
     assert len(group.telegram.updates) == 1
     assert await redis.get(POLLING_LOCK) == b"the next leader"
@@ -91,7 +132,8 @@ async def test_startup_probe_renews_the_lock_and_survives_losing_it(
     services: Services, api: Bot, lock: PollingLock, telegram: FakeTelegram, redis: Redis
 ) -> None:
     mode = build_update_mode(load_settings(), services, api)
-    probing = asyncio.create_task(mode.refuse_other_receiver(lock, asyncio.Event()))
+    mode._probe_lock = lock
+    probing = asyncio.create_task(mode.refuse_other_receiver(asyncio.Event()))
     await wait_for_poll(telegram)
     await wait_for_renewal(redis)
     await redis.set(POLLING_LOCK, "the next leader")
@@ -104,7 +146,8 @@ async def test_startup_probe_needs_two_conflicts_if_another_bot_process_is_runni
 ) -> None:
     await report_process(services, "bot bot")
     mode = build_update_mode(load_settings(), services, api)
-    probing = asyncio.create_task(mode.refuse_other_receiver(lock, asyncio.Event()))
+    mode._probe_lock = lock
+    probing = asyncio.create_task(mode.refuse_other_receiver(asyncio.Event()))
     for _ in range(2):
         await wait_for_poll(telegram)
         await api.get_updates()

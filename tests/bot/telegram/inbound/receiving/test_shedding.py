@@ -11,7 +11,6 @@ import pytest
 from bot.runtime.queues import UPDATE_QUEUE
 from bot.telegram.buttons import callback_data
 from bot.telegram.client.api import Json, open_bot
-from bot.telegram.inbound.handling.worker import UpdateWorker
 from bot.telegram.inbound.receiving.shedding import Shedder
 from engine.game.operations import RoomFilter
 from engine.service.core.context import Services
@@ -214,9 +213,7 @@ async def test_chat_that_keeps_flooding_is_still_served(
     services: Services, telegram: FakeTelegram, group: Chat, ben: User
 ) -> None:
     async with open_inbox(services, telegram) as inbox:
-        worker = inbox._worker
-        assert isinstance(worker, UpdateWorker)
-        worker._is_flooding = lambda _: True
+        inbox.worker._is_flooding = lambda _: True
         await inbox.store([await build_press(group, ben, "any") for _ in range(40)])
         await handle_all(services, inbox)
     assert read_counter(services, "updates", outcome="accepted") == 40

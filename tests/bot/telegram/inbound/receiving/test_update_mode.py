@@ -16,8 +16,8 @@ from telegram import Bot
 
 from bot.cli.process import serve_telegram
 from bot.errors import ProgramError
-from bot.telegram.inbound.receiving import poller_election, polling
-from bot.telegram.inbound.receiving.update_mode import UpdateMode, WebhookUrls
+from bot.telegram.inbound.receiving import poller_election
+from bot.telegram.inbound.receiving.update_mode import UpdateMode
 from bot.telegram.inbound.receiving.webhook import Webhook
 from engine.service.core.context import Services
 from testbed.fake_telegram import Call, Chat, FakeTelegram
@@ -112,8 +112,8 @@ async def test_second_poller_exits_even_if_startup_check_misses_the_conflict(
     async with run_bot():
         await assert_answers(group)
         newcomer = build_poller(services, other_program)
-        monkeypatch.setattr(polling, "_NEWCOMER_MS", 0)  # the running bot is no newcomer
-        monkeypatch.setattr(newcomer._conflict_detector, "_is_newcomer", lambda: True)
+        monkeypatch.setattr(poller_election, "_NEWCOMER_S", 0)  # the running bot is no newcomer
+        monkeypatch.setattr(newcomer._election, "_is_newcomer", lambda: True)
         with pytest.raises(ProgramError, match="another process is already polling"):
             await newcomer.run(asyncio.Event())
         await assert_answers(group)
@@ -215,10 +215,7 @@ async def test_poller_resets_its_offset_after_standing_by_for_a_webhook(
         await telegram.updates.wait_until_acknowledged()
         await webhook_mode.renew_lease()
         await other_program.set_webhook(webhook_mode.urls.wanted)
-        await wait_until(
-            lambda: poller.election.state is poller_election.PollerState.STANDBY,
-            "the poller stands by",
-        )
+        await wait_until(lambda: poller.is_standby, "the poller stands by")
         telegram.on_call = record_offset
         await other_program.delete_webhook()
         await wait_until(lambda: offsets, "it polls again")
@@ -268,7 +265,7 @@ async def test_old_update_mode_changes_expire(
     telegram: FakeTelegram, other_program: Bot, redis: Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     settings = make_settings(telegram, **choose_public_address())
-    update_mode = UpdateMode(WebhookUrls(settings, "installation"), other_program, redis)
+    update_mode = UpdateMode(settings, "installation", other_program, redis)
     update_mode.is_starting = False
     update_mode.record_change()
     update_mode.record_change()

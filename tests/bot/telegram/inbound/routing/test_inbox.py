@@ -384,7 +384,7 @@ async def test_updates_are_not_acknowledged_during_database_outage(
             handling(inbox),
         ):
             assert await inbox.store(updates)
-            await wait_until(lambda: inbox._worker.is_outage, "the outage is noticed")
+            await wait_until(lambda: inbox.worker.is_outage, "the outage is noticed")
             assert not await inbox.is_accepting()
             await proxy.listen()
             await wait_until(inbox.is_accepting, "the polling continues", poll_ms=20)
