@@ -17,7 +17,9 @@ from engine.service.core.directory import register_player
 from engine.service.daily.rounds import close_past_dailies, read_daily_results
 from engine.service.play.rounds import end_due_rounds
 from engine.service.workers.maintenance import Maintenance
+from testbed.fake_telegram import Chat, FakeTelegram
 from testbed.room import ANA, Room, score_all
+from tests.bot.telegram.inbound.entry import build_updates, open_inbox
 from tests.engine.service.daily.playing import (
     Calendar,
     play,
@@ -68,6 +70,47 @@ async def test_clock_stays_monotonic_for_small_backward_jumps_but_not_large_ones
     await services.redis.delete("emq:{cm}:state")
     await services.clock.sync()
     assert (services.clock.now_ms() >= before_ms) == waits
+
+
+def advance_wall_clock(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Set the local wall clock an hour ahead. The monotonic clock is unaffected."""
+    real_time = time.time
+    monkeypatch.setattr(time, "time", lambda: real_time() + 3_600)
+
+
+async def test_round_opened_after_the_machine_has_slept_lasts_its_full_time(
+    services: Services, room: Room, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await age_jobs(services, "cm", 3_600)
+    advance_wall_clock(monkeypatch)
+    await room.post("/newgame")
+    await services.clock.sync()
+    assert (await room.board()).remaining_ms == pytest.approx(600_000, abs=60_000)
+
+
+async def test_guess_received_after_the_machine_has_slept_past_the_deadline_is_late(
+    services: Services, telegram: FakeTelegram, group: Chat, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    room = Room(services, group.id)
+    await room.post("/newgame")
+    updates = build_updates(group, group.owner, await room.secret())
+    async with open_inbox(services, telegram) as inbox:
+        await age_jobs(services, "cm", 3_600)
+        advance_wall_clock(monkeypatch)
+        await inbox.store(updates)
+    assert await score_all(services) == 0
+
+
+async def test_step_of_the_local_wall_clock_costs_one_sync_and_changes_no_time(
+    services: Services, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    before_ms = services.clock.now_ms()
+    clock = QueueClock(services.guesses.queues[0])
+    advance_wall_clock(monkeypatch)
+    await clock.sync_after_sleep()
+    await age_jobs(services, "cm", 3_600)  # another sync would notice this
+    await clock.sync_after_sleep()
+    assert clock.now_ms() == pytest.approx(before_ms, abs=60_000)
 
 
 async def test_clock_correction_preserves_round_duration_and_updates_shown_deadline(

@@ -73,6 +73,7 @@ class Inbox:
         await self._attempt(self._journal.replay())
 
     async def _store(self, updates: Sequence[Json], min_journaled: float) -> None:
+        await self._services.clock.sync_after_sleep()
         envelopes = self._router.read_envelopes(updates, self._services.clock.now_ms())
         await self._journal.flush()
         envelopes = self._journal.drop_replayed(envelopes)
