@@ -47,6 +47,20 @@ async def test_data_files_are_not_readable_by_other_users(
         assert list_readable_by_others(tmp_path / ".data") == []
 
 
+async def test_slow_startup_steps_are_announced_and_migrations_only_if_needed(
+    telegram: FakeTelegram, tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    for is_first_start in (True, False):
+        chat = telegram.private(telegram.user("Ana"))
+        async with run_up(telegram, tmp_path):
+            await chat.send(chat.owner, "/rules")
+            await chat.wait_for("The rules")
+        output = capfd.readouterr().out
+        assert output.startswith("Connecting to Redis and checking the database")
+        assert ("Creating or upgrading the database" in output) == is_first_start
+        assert "Connecting to Telegram" in output
+
+
 @pytest.mark.slow
 async def test_files_outside_the_bot_data_directory_are_not_modified(
     telegram: FakeTelegram, tmp_path: Path
