@@ -23,12 +23,14 @@ class Proxy:
     """Forwards connections from ``port`` on loopback to ``server``, a unix socket or a port.
 
     A request above ``max_request_bytes`` stalls its connection, like a link with a wrong MTU.
+    ``round_trip_ms`` delays every response, like a distant server.
     """
 
     def __init__(self, server: Path | int) -> None:
         self.server = server
         self.port = 0
         self.max_request_bytes = math.inf
+        self.round_trip_ms = 0
         self.has_dropped = False
         self._is_silent = False
         self._links: dict[asyncio.Task[None], Link] = {}
@@ -115,6 +117,8 @@ class Proxy:
                 if flag == "passes_requests" and len(chunk) > self.max_request_bytes:
                     link.passes_requests = False
                     self.has_dropped = True
+                if flag == "passes_answers" and self.round_trip_ms:
+                    await asyncio.sleep(self.round_trip_ms / 1_000)
                 if getattr(link, flag):
                     writer.write(chunk)
                     await writer.drain()
