@@ -12,8 +12,8 @@ from cachetools import LRUCache
 
 MAX_KEYS: Final = 10_000
 _WINDOW_MS: Final = 10_000
-_FIRST_INTERVAL_MS: Final = 500
-"""Message dates are whole seconds, so the first second of a sender counts as this long."""
+_FIRST_INTERVAL_MS: Final = 1_000
+"""Message dates are whole seconds, so the first update of a sender stands for one second."""
 _NEWCOMER_RATE: Final = 0.25
 """The assumed rate of an unknown sender, so that fresh accounts don't outrank ordinary players."""
 
@@ -35,17 +35,16 @@ class RateMeter:
             self._last_ms = time_ms
             return _NEWCOMER_RATE
         elapsed_ms = time_ms - self._last_ms
-        if elapsed_ms > _WINDOW_MS:
-            self._count = 0
-            self._observed_ms = _FIRST_INTERVAL_MS
-        elif elapsed_ms > 0:
-            decay = math.exp(-elapsed_ms / _WINDOW_MS)
-            self._count *= decay
-            self._observed_ms = self._observed_ms * decay + _WINDOW_MS * (1 - decay)
         self._last_ms = max(self._last_ms, time_ms)
-        rate = self._count * 1_000 / self._observed_ms
-        self._count += 1
-        return rate
+        if elapsed_ms > _WINDOW_MS:
+            rate = self._count * 1_000 / elapsed_ms
+            self._count = 1
+            self._observed_ms = _FIRST_INTERVAL_MS
+            return rate
+        decay = math.exp(-max(elapsed_ms, 0) / _WINDOW_MS)
+        self._observed_ms = self._observed_ms * decay + _WINDOW_MS * (1 - decay)
+        self._count = self._count * decay + 1
+        return (self._count - 1) * 1_000 / self._observed_ms
 
 
 @dataclass(slots=True)

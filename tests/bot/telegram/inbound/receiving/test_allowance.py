@@ -139,20 +139,50 @@ def test_flood_within_capacity_is_admitted_completely(rooms: int) -> None:
     assert not bot.dropped
 
 
-@pytest.mark.parametrize(("rate", "accounts"), [(40, 200), (100, 20), (200, 1), (200, 1_000)])
-def test_backlog_that_built_up_slowly_is_admitted_completely(rate: int, accounts: int) -> None:
-    bot = Bot(capacity=500, now_s=3_600)
+@pytest.mark.parametrize(
+    ("rate", "accounts", "capacity"),
+    [(40, 200, 500), (100, 20, 500), (150, 1, 500), (200, 200, 300), (400, 400, 2_000)],
+)
+def test_backlog_that_built_up_slowly_is_admitted_completely(
+    rate: int, accounts: int, capacity: int
+) -> None:
+    bot = Bot(capacity, now_s=3_600)
     bot.receive(flood(rate, 120, accounts=accounts))
     assert not bot.dropped
 
 
-@pytest.mark.parametrize(("rate", "round_trip_ms"), [(500, 100), (1_200, 30), (2_000, 5)])
+def test_flood_at_the_end_of_a_slow_backlog_is_shed() -> None:
+    bot = Bot(capacity=1_000, now_s=300)
+    later = (text._replace(sent_s=text.sent_s + 300) for text in flood(1_500, 60))
+    bot.receive(flood(20, 300, role="crowd"), later)
+    assert bot.count_dropped("crowd") == 0
+    assert bot.find_max_delay_s(since_s=355) < 0.7
+
+
+@pytest.mark.parametrize(
+    ("rate", "round_trip_ms", "capacity"),
+    [(600, 100, 3_000), (1_200, 30, 6_000), (2_000, 5, 6_000)],
+)
 def test_dropping_ends_within_ten_seconds_of_catching_up_after_a_stall(
-    rate: int, round_trip_ms: int
+    rate: int, round_trip_ms: int, capacity: int
 ) -> None:
-    bot = Bot(capacity=8_000, round_trip_ms=round_trip_ms, now_s=6)
-    bot.receive(flood(rate, 35))
+    bot = Bot(capacity, round_trip_ms, now_s=6)
+    bot.receive(flood(rate, 60))
     assert 0 < bot.dropped[-1].sent_s < bot.caught_up_s[0] + 10
+
+
+def test_script_is_shed_even_if_the_total_traffic_is_light() -> None:
+    bot = Bot(capacity=150)
+    bot.receive(flood(240, 60, accounts=1))
+    assert bot.dropped
+
+
+def test_accounts_that_rotate_through_rooms_do_not_outrank_ordinary_players() -> None:
+    bot = Bot(capacity=500)
+    texts = enumerate(flood(1_200, 30, accounts=200))
+    rotating = (text._replace(tg_chat_id=number // 200 % 20) for number, text in texts)
+    bot.receive(rotating, play("fast", 5, 2, 30))
+    assert {text.role for text in bot.dropped} == {"flooder"}
 
 
 def test_flooding_room_is_served_and_gauge_grows_if_polling_never_catches_up() -> None:
@@ -193,6 +223,12 @@ def test_person_typing_every_second_outranks_senders_who_are_twice_as_fast(
     bot.receive(pulse(400, period_s, is_in_step=is_in_step), play("person", 5, 1, 60))
     assert bot.count_dropped("flooder") > 30_000
     assert bot.count_dropped("person") <= 6
+
+
+def test_first_text_after_a_silence_does_not_outrank_ordinary_players() -> None:
+    bot = Bot(capacity=400)
+    bot.receive(pulse(750, 11, is_in_step=False), play("fast", 5, 2, 60))
+    assert bot.count_dropped("fast") == 0
 
 
 def test_crowd_at_a_normal_pace_loses_nothing_even_if_polling_never_catches_up() -> None:

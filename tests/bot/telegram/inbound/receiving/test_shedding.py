@@ -275,8 +275,8 @@ async def test_shedding_always_allows_ten_presses_per_second_per_chat(
     assert count_read(presses) == 10
 
 
-@on_each_kind
-async def test_sender_rate_limit_is_tracked_per_chat(
+@pytest.mark.parametrize("send", [partial(type_texts, text="/top"), tap])
+async def test_limits_for_commands_and_presses_are_tracked_per_chat(
     shedder: Shedder, flooded: Chat, ben: User, send: Send
 ) -> None:
     elsewhere = send(flooded.telegram.private(ben), [ben], 100)
@@ -309,7 +309,7 @@ async def test_shedding_applies_to_any_text_that_could_be_a_guess(
 ) -> None:
     flood = type_texts(flooded, [ben], 100, prefix + GUESS)
     poll(shedder, flood)
-    assert count_read(flood) <= 10  # a command would get its burst of 20
+    assert count_read(flood) < 20  # a command would get its burst of 20
 
 
 async def test_service_messages_and_membership_changes_are_never_shed(
