@@ -14,6 +14,9 @@ class Plan:
             least that long to reach a steady state.
         flood_rate: Guesses per second in the flooding room.
         peak_rate: The rate of the second flood, close to the most that polling can deliver.
+        overload_rate: The rate of the third flood, in all ``overload_rooms`` together. Each of its
+            accounts sends one guess per second.
+        overload_warm_up_s: Its latency is measured after this time, when load shedding has begun.
         stall_rate: The flood rate during the database stall.
         stall_s: How long writers are blocked. The default SQLite busy timeout is five seconds.
         after_stall_s: How long latency is measured after the stall.
@@ -26,6 +29,10 @@ class Plan:
     quiet_groups: int = 100
     flood_rate: int = 600
     peak_rate: int = 800
+    overload_rate: int = 1_500
+    overload_rooms: int = 20
+    overload_round_trip_ms: int = 30
+    overload_warm_up_s: float = 10
     stall_rate: int = 500
     stall_s: float = 4.5
     after_stall_s: float = 7.5
@@ -41,6 +48,9 @@ QUICK_PLAN: Final = Plan(
     quiet_groups=20,
     flood_rate=100,
     peak_rate=150,
+    overload_rate=200,
+    overload_rooms=2,
+    overload_warm_up_s=0,
     stall_rate=100,
     stall_s=0.5,
     after_stall_s=1,

@@ -26,22 +26,34 @@ async def measure_quiet(bot: RunningBot, plan: Plan) -> dict[str, str]:
     return {"Quiet-room p95 latency, no flood": await _measure_p95(groups, plan)}
 
 
-async def measure_flood(bot: RunningBot, plan: Plan, rate: int) -> dict[str, str]:
-    """Flood one room, and measure the latency in the others and how much of the flood is stored."""
-    flooded, *quiet = await bot.open_groups(1 + plan.quiet_groups)
+async def measure_flood(
+    bot: RunningBot, plan: Plan, rate: int, *, rooms: int = 1, accounts: int = _FLOODERS
+) -> dict[str, str]:
+    """Flood some rooms, and measure the latency in the others and the share that is stored."""
+    flooded = await bot.open_groups(rooms)
+    quiet = await bot.open_groups(plan.quiet_groups)
     stored_before = bot.count_stored_guesses()
 
     async def flood() -> float:
-        await _flood(flooded, plan, rate)
+        await _flood(flooded, plan, rate, accounts)
         await asyncio.sleep(plan.grace_s)
         stored_quiet = sum(guess.replied.is_set() for group in quiet for guess in group.guesses)
-        return (bot.count_stored_guesses() - stored_before - stored_quiet) / len(flooded.guesses)
+        sent = sum(len(group.guesses) for group in flooded)
+        return (bot.count_stored_guesses() - stored_before - stored_quiet) / sent
 
     p95, share = await asyncio.gather(_measure_p95(quiet, plan), flood())
-    return {
-        f"Quiet-room p95 latency, flood of {rate} guesses/s": p95,
-        f"Share stored, flood of {rate} guesses/s": INVALID if p95 == INVALID else f"{share:.0%}",
-    }
+    title = f"Quiet-room p95 latency (share stored), flood of {rate:,} guesses/s"
+    if rooms > 1:
+        title += f" in {rooms} rooms"
+    return {title: INVALID if p95 == INVALID else f"{p95} ({share:.0%})"}
+
+
+async def measure_overload(bot: RunningBot, plan: Plan) -> dict[str, str]:
+    """Flood many rooms over a short round trip, so that the CPU is the bottleneck."""
+    bot.telegram.round_trip_ms = plan.overload_round_trip_ms
+    timing = replace(plan, latency_warm_up_s=plan.overload_warm_up_s)
+    rate = plan.overload_rate
+    return await measure_flood(bot, timing, rate, rooms=plan.overload_rooms, accounts=rate)
 
 
 async def measure_stall(bot: RunningBot, plan: Plan) -> dict[str, str]:
@@ -55,7 +67,7 @@ async def measure_stall(bot: RunningBot, plan: Plan) -> dict[str, str]:
         await asyncio.sleep(plan.latency_warm_up_s)
         await bot.block_database(plan.stall_s)
 
-    flooding = _flood(flooded, timing, plan.stall_rate)
+    flooding = _flood([flooded], timing, plan.stall_rate, _FLOODERS)
     p95, _, _ = await asyncio.gather(_measure_p95(quiet, timing), flooding, stall())
     return {"Quiet-room p95 latency after a database stall": p95}
 
@@ -91,11 +103,17 @@ async def measure_crash(bot: RunningBot, plan: Plan) -> dict[str, str]:
     }
 
 
-async def _flood(group: Group, plan: Plan, rate: int) -> None:
-    group.chat.on_text = lambda _: None  # matching these replies would overload the generator
-    flooders = cycle([group.chat.telegram.user("Flooder") for _ in range(_FLOODERS)])
-    duration_s = plan.latency_warm_up_s + plan.latency_measure_s
-    await offer(lambda: group.type_guess(next(flooders)), rate, duration_s)
+async def _flood(groups: Sequence[Group], plan: Plan, rate: int, accounts: int) -> None:
+    for group in groups:
+        group.chat.on_text = lambda _: None  # matching these replies would overload the generator
+    users = [groups[0].chat.telegram.user("Flooder") for _ in range(accounts)]
+    flooders = cycle(zip(cycle(groups), users))
+
+    async def send() -> None:
+        group, user = next(flooders)
+        await group.type_guess(user)
+
+    await offer(send, rate, plan.latency_warm_up_s + plan.latency_measure_s)
 
 
 async def _measure_p95(groups: Sequence[Group], plan: Plan) -> str:

@@ -33,12 +33,14 @@ All bots use aiohttp, uvloop and the same GC settings. Telegram's rate limits ar
 CPU time: updates arrive {plan.wave_size} at a time (heavy load) or one at a time (light load).
 Latency: measured in {plan.quiet_groups} groups that each type a guess every {interval_s} s.
 Flood: one room for {flood_s:g} s. Stored guesses are counted {plan.grace_s:g} s after it ends.
+The flood in {plan.overload_rooms} rooms has a round trip of {plan.overload_round_trip_ms} ms, \
+and is measured after {plan.overload_warm_up_s:g} s.
 If a flood is too fast for polling, Codemojex drops the excess, whereas the other bots fall behind.
 Stall: writers are blocked for {plan.stall_s:g} s during a flood of {plan.stall_rate} guesses/s.
 Crash: SIGKILL at the worst moment, just after the bot acknowledges {plan.quiet_groups} guesses.
 The bot is restarted immediately, and Valkey keeps running as an external server.
 See docs/scaling.md for the method and its limitations."""
-_MINUTES_PER_BOT: Final = 3.3
+_MINUTES_PER_BOT: Final = 4
 
 _Cells = dict[str, str]
 """The results of one bot, by row title."""
@@ -94,8 +96,10 @@ async def _run_scenarios(bot: Bot, plan: Plan) -> _Cells:
     async with run_bot(bot) as running:
         peak = await running.watch(scenarios.measure_flood(running, plan, plan.peak_rate))
     async with run_bot(bot) as running:
+        overload = await running.watch(scenarios.measure_overload(running, plan))
+    async with run_bot(bot) as running:
         stall = await running.watch(scenarios.measure_stall(running, plan))
-    cells = quiet | flood | peak | stall | crash
+    cells = quiet | flood | peak | overload | stall | crash
     for title, text in cells.items():
         print(f"  {title}: {text}")
     return cells

@@ -12,6 +12,8 @@ import aiosqlite
 import uvloop
 from aiogram import Bot
 from aiogram.types import CallbackQuery, Message, Update, User
+from redis.asyncio import Redis
+from taskiq import BrokerMessage
 from taskiq.acks import AcknowledgeType
 from taskiq.api import run_receiver_task
 from taskiq_redis import RedisStreamBroker
@@ -19,16 +21,35 @@ from taskiq_redis import RedisStreamBroker
 from benchmarks.plain.client import Client, build_bot
 from benchmarks.plain.game import DATABASE, OptimizedGame
 from bot.runtime.lifecycle import tune_interpreter
+from engine.batcher import Batcher
 
 _REDELIVERY_MS: Final = 6_000
 """The same as the lease of a Codemojex score worker."""
 _CONCURRENCY: Final = 1_000
 """With 300, the bot recovered more slowly from a database stall, and 5,000 was no faster."""
 _POLL_S: Final = 5
+_UPDATES_PER_POLL: Final = 100
 
-broker = RedisStreamBroker(
-    os.environ["REDIS_URL"], idle_timeout=_REDELIVERY_MS, max_connection_pool_size=100
-)
+
+class _PipelinedBroker(RedisStreamBroker):
+    """Enqueues all updates of a poll in one round trip, instead of one each."""
+
+    def __init__(self, url: str) -> None:
+        super().__init__(url, idle_timeout=_REDELIVERY_MS, max_connection_pool_size=100)
+        self._add = Batcher(self._add_together, _UPDATES_PER_POLL)
+
+    async def kick(self, message: BrokerMessage) -> None:
+        await self._add(message)
+
+    async def _add_together(self, messages: list[BrokerMessage]) -> list[bytes]:
+        redis = Redis(connection_pool=self.connection_pool)
+        async with redis.pipeline(transaction=False) as pipeline:
+            for message in messages:
+                pipeline.xadd(self.queue_name, {b"data": message.message})
+            return await pipeline.execute()
+
+
+broker = _PipelinedBroker(os.environ["REDIS_URL"])
 
 
 @broker.task
