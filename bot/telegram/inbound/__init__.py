@@ -3,7 +3,7 @@
 An update passes through three stages:
 
 1. ``receiving`` gets it from Telegram.
-2. ``routing`` stores it in a queue. A valid typed guess goes straight to the score worker.
+2. ``routing`` stores it in a queue. A valid typed guess goes straight to the guess queue.
 3. ``handling`` runs the queued button presses and commands.
 
 All stages read updates with ``parsing``.

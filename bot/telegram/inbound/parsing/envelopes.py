@@ -22,11 +22,12 @@ IS_ON_BOARD: Final = "is_on_board"
 
 
 class UpdateKind(Enum):
-    """What an update is, judging by its content alone. ``Router`` picks its queue from this."""
+    """What an update is, judging by its content alone."""
 
     CHATTER = auto()
     """Ordinary conversation. Only used to track how far the board has scrolled up."""
     PLAY = auto()
+    """A possible guess, or a command or button press that anyone may use."""
     ADMIN_COMMAND = auto()
     """An admin-only command or button, such as /pause or /resume."""
     MEMBERSHIP = auto()
@@ -150,7 +151,7 @@ def _classify_press(query: Json) -> UpdateKind:
 def _classify_message(message: Json) -> UpdateKind:
     if not _MEMBERSHIP_FIELDS.isdisjoint(message):
         return UpdateKind.MEMBERSHIP
-    text = message.get("text")
+    text = message.get("text")  # the sanitizer has removed it, unless it is a command or guess
     if not isinstance(text, str) or _is_automated(message):
         return UpdateKind.CHATTER
     return _classify_text(text)

@@ -1,5 +1,6 @@
 """Strips updates down to an allowlist of fields before they are stored or handled.
 
+A group message keeps its text only if ``sanitize_input`` finds a command or a possible guess in it.
 Handlers only see the fields listed here. If you add personal data, update ``/privacy`` too. The
 fields are described at https://core.telegram.org/bots/api#update.
 """

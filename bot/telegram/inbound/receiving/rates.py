@@ -13,9 +13,9 @@ from cachetools import LRUCache
 MAX_KEYS: Final = 10_000
 _WINDOW_MS: Final = 10_000
 _FIRST_INTERVAL_MS: Final = 1_000
-"""Message dates are whole seconds, so the first update of a sender stands for one second."""
+"""Message dates are whole seconds, so the first message of a sender is assumed to cover one."""
 _NEWCOMER_RATE: Final = 0.25
-"""The assumed rate of an unknown sender, so that fresh accounts don't outrank ordinary players."""
+"""The rate assumed for an unknown sender, so that ``Allowance`` prefers known, slower players."""
 
 
 @dataclass(slots=True)
@@ -57,8 +57,8 @@ class TokenBuckets:
     """Per-key token buckets.
 
     If ``max_debt`` is set, rejected requests cost a token too, up to that debt. A key then gets
-    nothing until it slows down to the refill rate. Message dates refill a whole second in one step,
-    so they need a debt of ``per_second``.
+    nothing until it slows down to the refill rate. Message dates have a resolution of one second,
+    so for them set it to ``per_second``, or each refill would admit a burst.
     """
 
     def __init__(self, *, per_second: int, burst: int, max_debt: int | None = None) -> None:

@@ -59,13 +59,13 @@ class Inbox:
         """
         return await self._attempt(self._store(updates, min_journaled=math.inf))
 
-    async def store_poll(self, updates: Sequence[Json], *, is_overloaded: bool = False) -> bool:
+    async def store_poll(self, updates: Sequence[Json], *, is_urgent: bool = False) -> bool:
         """Like ``store``, but save a large batch in the journal and route it in the background.
 
-        The next call waits for that, so batches stay in order. Set ``is_overloaded`` if the poll
-        was full and partly shed. Fetching is then urgent, so a batch of any size is journaled.
+        The next call waits for that, so batches stay in order. Set ``is_urgent`` if the poll
+        was full and partly shed. A batch of any size is then journaled, to poll again sooner.
         """
-        min_journaled = 1 if is_overloaded else LARGE_BATCH
+        min_journaled = 1 if is_urgent else LARGE_BATCH
         return await self._attempt(self._store(updates, min_journaled))
 
     async def recover(self) -> None:

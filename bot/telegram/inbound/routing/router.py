@@ -2,7 +2,7 @@
 
 Each update takes one of three paths:
 
-- Valid typed guesses take a fast path directly into the scoring queue.
+- Valid typed guesses take a fast path directly into the guess queue.
 - Ordinary conversation ("chatter") is not queued. Only its message IDs are recorded.
 - Everything else, including button presses, commands and invalid guesses, goes into the update
   queue for ``UpdateWorker``.

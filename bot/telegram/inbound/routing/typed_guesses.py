@@ -1,4 +1,4 @@
-"""Fast path that adds valid typed guesses directly to the scoring queue.
+"""Fast path that adds valid typed guesses directly to the guess queue.
 
 It bypasses the update queue and python-telegram-bot's parsing, which reduces the CPU time to accept
 a guess from 1.3-3.4 ms to 0.2-0.4 ms.
