@@ -161,7 +161,7 @@ def test_flood_at_the_end_of_a_slow_backlog_is_shed() -> None:
 
 @pytest.mark.parametrize(
     ("rate", "round_trip_ms", "capacity"),
-    [(600, 100, 3_000), (1_200, 30, 6_000), (2_000, 5, 6_000)],
+    [(620, 100, 3_000), (1_250, 30, 4_000), (2_000, 5, 6_000)],
 )
 def test_dropping_ends_within_ten_seconds_of_catching_up_after_a_stall(
     rate: int, round_trip_ms: int, capacity: int
@@ -227,7 +227,7 @@ def test_person_typing_every_second_outranks_senders_who_are_twice_as_fast(
 
 def test_first_text_after_a_silence_does_not_outrank_ordinary_players() -> None:
     bot = Bot(capacity=400)
-    bot.receive(pulse(750, 11, is_in_step=False), play("fast", 5, 2, 60))
+    bot.receive(pulse(1_500, 12, is_in_step=False), play("fast", 5, 2, 60))
     assert bot.count_dropped("fast") == 0
 
 
