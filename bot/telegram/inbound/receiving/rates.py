@@ -43,8 +43,9 @@ class RateMeter:
             return rate
         decay = math.exp(-max(elapsed_ms, 0) / _WINDOW_MS)
         self._observed_ms = self._observed_ms * decay + _WINDOW_MS * (1 - decay)
-        self._count = self._count * decay + 1
-        return (self._count - 1) * 1_000 / self._observed_ms
+        earlier_count = self._count * decay
+        self._count = earlier_count + 1
+        return earlier_count * 1_000 / self._observed_ms
 
 
 @dataclass(slots=True)
