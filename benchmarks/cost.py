@@ -28,7 +28,7 @@ from engine.lanes import Lanes
 from engine.store.database import Database
 from engine.store.tables import guesses, outbox_messages
 from testbed.fake_telegram import Chat, FakeTelegram
-from testbed.installation import Installation, choose_webhook_settings, find_baseline_python
+from testbed.installation import Installation, choose_public_settings, find_baseline_python
 from testbed.player import Player, open_rounds
 from testbed.waiting import wait_until
 
@@ -81,7 +81,7 @@ async def _play(installations: Sequence[Installation], *, is_quick: bool) -> lis
 
 @asynccontextmanager
 async def _start(installation: Installation) -> AsyncIterator[_Version]:
-    settings = choose_webhook_settings() | {"CODEMOJEX_CALLS_PER_SECOND": "0"}
+    settings = choose_public_settings("webhook") | {"CODEMOJEX_CALLS_PER_SECOND": "0"}
     database = Database(installation.database_url)
     async with (
         FakeTelegram(is_unlimited=True) as telegram,

@@ -21,7 +21,7 @@ from bot.settings import load_settings
 from engine.service.core.context import Services
 from engine.store.tables import guesses, outbox_messages
 from testbed.fake_telegram import FakeTelegram
-from testbed.installation import Installation, choose_webhook_settings
+from testbed.installation import Installation, choose_public_settings
 from testbed.player import Player, open_rounds
 
 _GUESSES_PER_STEP: Final = 5
@@ -39,7 +39,7 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
 
 
 async def _play(installation: Installation, database: str, groups: int) -> list[Figure]:
-    settings = choose_webhook_settings()
+    settings = choose_public_settings("webhook")
     urls = (installation.valkey.url, installation.database_url)
     async with (
         FakeTelegram(is_unlimited=True) as telegram,

@@ -30,6 +30,7 @@ _SETTINGS: Final = {
     "CODEMOJEX_CALLS_PER_SECOND": "0",
     "CODEMOJEX_LISTEN": f"127.0.0.1:{PORT}",
     "CODEMOJEX_PUBLIC_URL": f"http://127.0.0.1:{PORT}",
+    "CODEMOJEX_UPDATE_MODE": "webhook",
 }
 
 

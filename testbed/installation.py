@@ -173,7 +173,11 @@ def find_baseline_python() -> str | None:
     return str(Path(checkout).absolute() / ".venv" / "bin" / "python")
 
 
-def choose_webhook_settings() -> dict[str, str]:
-    """Return the settings for a bot with a webhook on a free port."""
+def choose_public_settings(update_mode: str) -> dict[str, str]:
+    """Return the settings for a bot with a Mini App on a free port."""
     address = f"127.0.0.1:{reserve_port()}"
-    return {"CODEMOJEX_LISTEN": address, "CODEMOJEX_PUBLIC_URL": f"http://{address}"}
+    return {
+        "CODEMOJEX_LISTEN": address,
+        "CODEMOJEX_PUBLIC_URL": f"http://{address}",
+        "CODEMOJEX_UPDATE_MODE": update_mode,
+    }

@@ -20,6 +20,9 @@ tests:
       - {series: 'codemojex_polling_behind_seconds{job="outgrown"}', values: "0x18 1 61x20"}
       - {series: 'codemojex_polling_behind_seconds{job="read-only"}', values: "0+60x40"}
       - {series: 'up{job="codemojex-bots-alone", instance="a"}', values: "1x40"}
+      - {series: 'codemojex_webhook_up{job="codemojex-bots-alone"}', values: "1x40"}
+      - {series: 'up{job="codemojex-never-polled", instance="a"}', values: "1x40"}
+      - {series: 'codemojex_activity_age_seconds{job="codemojex-never-polled", part="scoring"}', values: "1x40"}
       - {series: 'codemojex_activity_age_seconds{job="hung", part="polling"}', values: "0+60x40"}
       - {series: 'codemojex_longest_wait_seconds{job="too-few-workers", queue="cm"}', values: "0+60x40"}
       - {series: 'codemojex_queue_paused{job="too-few-workers"}', values: "0x40"}
@@ -41,6 +44,7 @@ tests:
           - {labels: '{alertname="CodemojexUpdatesPostponed", job="no-guess-accepted"}', value: 1}
           - {labels: '{alertname="CodemojexPollingBehind", job="outgrown"}', value: 1}
           - {labels: '{alertname="CodemojexNoWorker", job="codemojex-bots-alone"}', value: 1}
+          - {labels: '{alertname="CodemojexNoWorker", job="codemojex-never-polled"}', value: 1}
           - {labels: '{alertname="CodemojexNoWorker", job="hung"}', value: 1}
           - {labels: '{alertname="CodemojexLongWait", job="too-few-workers"}', value: 1}
           - {labels: '{alertname="CodemojexRoomBehind", job="locked-room"}', value: 1}
@@ -56,6 +60,7 @@ tests:
       - {series: 'up{job="codemojex", instance="a"}', values: "1x40"}
       - {series: 'codemojex_activity_age_seconds{job="codemojex", instance="a", part="scoring"}', values: "0+60x40"}
       - {series: 'codemojex_activity_age_seconds{job="codemojex", instance="b", part="scoring"}', values: "1x40"}
+      - {series: 'codemojex_activity_age_seconds{job="codemojex", instance="b", part="polling"}', values: "1x40"}
       - {series: 'codemojex_server_up{job="one-link-broken", server="redis", instance="a"}', values: "0x40"}
       - {series: 'codemojex_server_up{job="one-link-broken", server="redis", instance="b"}', values: "1x40"}
       - {series: 'codemojex_server_writable{job="one-old-link", server="redis", instance="a"}', values: "0x40"}

@@ -65,7 +65,7 @@ async def client(
 ) -> AsyncIterator[Client]:
     """Has the credentials for every route. An error in the server's log fails the test."""
     telegram.private(ana)
-    address = choose_public_address()
+    address = choose_public_address("webhook")
     async with run_bot(**address) as bot:
         await start_round(bot, group, ana)
         grant = Grant("Olga", is_reader=False, expires_s=int(time.time()) + 600)

@@ -259,7 +259,7 @@ async def scene(
     telegram.has_mini_app = True
     ben = telegram.user("Ben", language_code="en")
     forum = telegram.supergroup("Forum", ana, ben, is_forum=True)
-    async with run_bot(calls_per_second=0, **choose_public_address()) as bot:
+    async with run_bot(calls_per_second=0, **choose_public_address("polling")) as bot:
         yield Scene(bot, redis, forum, ben)
 
 

@@ -151,7 +151,7 @@ async def open_stage(servers: Servers, *, is_polling: bool) -> AsyncIterator[Sta
         "calls_per_second": 1_000,
     }
     if not is_polling:
-        changes |= {"listen": address, "public_url": f"http://{address}"}
+        changes |= {"listen": address, "public_url": f"http://{address}", "update_mode": "webhook"}
     redis_url = f"{servers.redis_url}?socket_timeout=1e9"  # a blocked claim must outlast a skip
     async with (
         FakeTelegram(is_unlimited=True) as telegram,

@@ -142,7 +142,7 @@ async def test_webhook_and_event_stream_work_behind_nginx_path_prefix(
     with run_nginx(f"location /game/ {{ {rules} }}") as port:
         public_url = f"http://127.0.0.1:{port}/game"
         async with (
-            run_bot(listen=listen, public_url=public_url) as bot,
+            run_bot(listen=listen, public_url=public_url, update_mode="webhook") as bot,
             open_http(base_url=public_url) as http,
         ):
             await start_round(bot, group, ana)

@@ -56,7 +56,9 @@ class WebhookUrls:
 
     def __init__(self, settings: Settings, installation_id: str) -> None:
         self._suffix = f"{PATH}?installation={installation_id}"
-        self.wanted = f"{settings.public_url}{self._suffix}" if settings.public_url else ""
+        self.wanted = ""
+        if settings.update_mode == "webhook":
+            self.wanted = f"{settings.public_url}{self._suffix}"
 
     def is_foreign(self, url: str) -> bool:
         """Return whether ``url`` is a webhook of another installation. The host is ignored."""
@@ -160,6 +162,7 @@ class UpdateMode:
         if self.is_starting:
             return True
         if await self._is_used_by_other_bot(current_url):
+            self._changed_at.clear()  # repeated deploys must not look like another program
             return False
         if self._count_recent_changes() >= _MAX_CHANGES:
             raise ProgramError(

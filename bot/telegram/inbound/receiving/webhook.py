@@ -161,7 +161,7 @@ class Webhook:
         except BadRequest as error:
             self.problem = (
                 f"Telegram rejected the webhook {self._url} ({error.message}); correct "
-                "CODEMOJEX_PUBLIC_URL, or unset it to use polling"
+                "CODEMOJEX_PUBLIC_URL, or set CODEMOJEX_UPDATE_MODE=polling"
             )
             log_outage("webhook_refused", error=self.problem)
             self._record.webhook_refusal = self.problem

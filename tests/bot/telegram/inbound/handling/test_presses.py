@@ -196,7 +196,7 @@ async def wait_for_missed_score(chat: Chat, user: User) -> None:
 async def test_button_presses_missed_scores_and_links_work_in_webhook_mode(
     telegram: FakeTelegram, run_bot: RunBot, group: Chat, ana: User
 ) -> None:
-    async with run_bot(**choose_public_address()) as bot:
+    async with run_bot(**choose_public_address("webhook")) as bot:
         await start_round(bot, group, ana)
         board = live_boards(group)[-1]
         labels = await choose_wrong_guess(bot, group)

@@ -19,8 +19,10 @@ from bot.errors import ProgramError
 from bot.telegram.inbound.receiving import poller_election
 from bot.telegram.inbound.receiving.update_mode import UpdateMode
 from bot.telegram.inbound.receiving.webhook import Webhook
+from engine import redis_keys
 from engine.service.core.context import Services
 from testbed.fake_telegram import Call, Chat, FakeTelegram
+from testbed.http_client import open_http
 from testbed.waiting import wait_until
 from tests.bot.cli.program import run
 from tests.bot.running import (
@@ -47,12 +49,6 @@ async def other_program(telegram: FakeTelegram) -> AsyncIterator[Bot]:
         yield bot
 
 
-def choose_settings(update_mode: str) -> dict[str, Any]:
-    if update_mode == "polling":
-        return {}
-    return choose_public_address()
-
-
 def build_environment(telegram: FakeTelegram) -> dict[str, str]:
     return {"TELEGRAM_TOKEN": telegram.token, "CODEMOJEX_TELEGRAM_API": telegram.url}
 
@@ -63,8 +59,9 @@ def read_webhook(telegram: FakeTelegram) -> str:
 
 async def wait_for_mode(telegram: FakeTelegram, settings: dict[str, Any]) -> None:
     def is_in_use() -> bool:
-        public_url, _, _ = read_webhook(telegram).partition("/telegram")
-        return bool(public_url == settings.get("public_url", ""))
+        if settings["update_mode"] == "polling":
+            return telegram.updates.webhook is None
+        return read_webhook(telegram).startswith(f"{settings['public_url']}/telegram")
 
     await wait_until(is_in_use, "Telegram has the route")
 
@@ -89,9 +86,9 @@ async def test_second_installation_exits_before_it_changes_anything(
 ) -> None:
     telegram = group.telegram
     environment = build_environment(telegram) | {"CODEMOJEX_READ_GROUPS": "false"}
-    for name, value in choose_settings(newcomer_mode).items():
+    for name, value in choose_public_address(newcomer_mode).items():
         environment[f"CODEMOJEX_{name.upper()}"] = value
-    async with run_bot(**choose_settings(update_mode)):
+    async with run_bot(**choose_public_address(update_mode)):
         await assert_answers(group)
         await wait_until(lambda: len(telegram.descriptions) == 2, "the profile is published")
         calls_before = telegram.calls.copy()
@@ -155,7 +152,7 @@ async def test_own_webhook_is_recognized_at_any_address_after_redis_lost_its_dat
 ) -> None:
     for update_mode in ("webhook", "webhook", "polling"):
         await redis.flushall()
-        async with run_bot(**choose_settings(update_mode)):
+        async with run_bot(**choose_public_address(update_mode)):
             await assert_answers(group)
 
 
@@ -168,9 +165,9 @@ async def test_rolling_deploy_switches_to_the_new_update_mode(
 ) -> None:
     telegram = group.telegram
     shared = SecretStr(redis_url)
-    new_settings = choose_settings(new_mode)
+    new_settings = choose_public_address(new_mode)
     async with AsyncExitStack() as new_bot:
-        async with run_bot(redis_url=shared, **choose_settings(old_mode)):
+        async with run_bot(redis_url=shared, **choose_public_address(old_mode)):
             await assert_answers(group)
             await new_bot.enter_async_context(run_bot(redis_url=shared, **new_settings))
             await wait_for_mode(telegram, new_settings)
@@ -184,9 +181,9 @@ async def test_rolling_deploy_switches_to_the_new_update_mode(
 async def test_bot_exits_if_another_installation_sets_a_webhook(
     services: Services, telegram: FakeTelegram, other_program: Bot, update_mode: str
 ) -> None:
-    settings = make_settings(telegram, **choose_settings(update_mode))
+    settings = make_settings(telegram, **choose_public_address(update_mode))
     run_receiver = build_poller(services, other_program).run
-    if settings.public_url:
+    if update_mode == "webhook":
         run_receiver = build_webhook(settings, services, other_program).run
     running = asyncio.create_task(run_receiver(asyncio.Event()))
     calls = telegram.calls
@@ -207,7 +204,7 @@ async def test_poller_resets_its_offset_after_standing_by_for_a_webhook(
         if call.method == "getUpdates":
             offsets.append(call.parameters.get("offset"))
 
-    settings = make_settings(telegram, **choose_public_address())
+    settings = make_settings(telegram, **choose_public_address("webhook"))
     webhook_mode = build_update_mode(settings, services, other_program)
     poller = build_poller(services, other_program)
     await group.send(group.owner, "Hello")
@@ -238,7 +235,7 @@ async def test_bot_exits_if_another_program_keeps_deleting_its_webhook(
 async def test_restart_resets_telegram_webhook_backoff(run_bot: RunBot, group: Chat) -> None:
     telegram = group.telegram
     telegram.webhook_backoffs_s = [600]
-    settings = choose_settings("webhook")
+    settings = choose_public_address("webhook")
     async with run_bot(**settings):
         webhook = await wait_until(lambda: telegram.updates.webhook, "the webhook is set")
     assert webhook is not None
@@ -252,11 +249,11 @@ async def test_second_bot_does_not_interrupt_a_healthy_webhook(
     run_bot: RunBot, group: Chat
 ) -> None:
     telegram = group.telegram
-    settings = choose_settings("webhook")
+    settings = choose_public_address("webhook")
     async with run_bot(**settings):
         await assert_answers(group)
         webhook = telegram.updates.webhook
-        async with run_bot(public_url=settings["public_url"]):
+        async with run_bot(public_url=settings["public_url"], update_mode="webhook"):
             await wait_until(lambda: telegram.calls["setWebhook", 200] == 2, "both run")
     assert telegram.updates.webhook is webhook
 
@@ -264,7 +261,7 @@ async def test_second_bot_does_not_interrupt_a_healthy_webhook(
 async def test_old_update_mode_changes_expire(
     telegram: FakeTelegram, other_program: Bot, redis: Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    settings = make_settings(telegram, **choose_public_address())
+    settings = make_settings(telegram, **choose_public_address("webhook"))
     update_mode = UpdateMode(settings, "installation", other_program, redis)
     update_mode.is_starting = False
     update_mode.record_change()
@@ -273,3 +270,33 @@ async def test_old_update_mode_changes_expire(
         await update_mode.needs_change("")
     monkeypatch.setattr("bot.telegram.inbound.receiving.update_mode._CHANGE_WINDOW_S", 0)
     assert await update_mode.needs_change("")
+
+
+async def test_repeated_deploys_and_rollbacks_do_not_stop_the_remaining_process(
+    telegram: FakeTelegram, other_program: Bot, redis: Redis
+) -> None:
+    settings = make_settings(telegram, **choose_public_address("webhook"))
+    update_mode = UpdateMode(settings, "installation", other_program, redis)
+    update_mode.is_starting = False
+    for _ in range(3):
+        await redis.set(redis_keys.POLLING_LOCK, "new process")
+        assert not await update_mode.needs_change("")
+        await redis.delete(redis_keys.POLLING_LOCK)
+        assert await update_mode.needs_change("")
+        update_mode.record_change()
+
+
+async def test_polling_standby_serves_mini_app_and_webhook_requests_meant_for_its_peer(
+    run_bot: RunBot, redis_url: str, group: Chat, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Behind a load balancer, both processes share the public URL."""
+    shared = SecretStr(redis_url)
+    address = choose_public_address("polling")
+    peer = {"public_url": address["public_url"], "update_mode": "webhook"}
+    async with run_bot(redis_url=shared, **address), open_http() as http:
+        await assert_answers(group)
+        assert "Update mode: polling." in capsys.readouterr().out
+        async with run_bot(redis_url=shared, **peer):
+            await wait_for_mode(group.telegram, peer)
+            await assert_answers(group)
+            assert "<title>Codemojex" in (await http.get(address["public_url"])).text

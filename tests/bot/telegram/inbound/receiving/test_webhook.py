@@ -54,7 +54,7 @@ async def client(
         )
         async with connect(telegram.url, telegram.token) as bot:
             webhook = build_webhook(settings, services, bot)
-            app = build_app(Health(services, webhook))
+            app = build_app(Health(services), webhook=webhook)
             headers = {"X-Telegram-Bot-Api-Secret-Token": settings.webhook_secret}
             async with httpx.AsyncClient(
                 transport=httpx.ASGITransport(app), base_url="http://bot", headers=headers

@@ -144,7 +144,7 @@ async def test_restarted_bot_routes_saved_batch_once_and_before_newer_updates(
     await inbox.store(batch[:routed_count])
     await crash_after_saving(services, group.telegram, batch)
     newer = await group.send(group.owner, await playing.wrong())
-    async with run_bot(**choose_public_address() if is_webhook else {}):
+    async with run_bot(**choose_public_address("webhook") if is_webhook else {}):
         await wait_until_idle(group.telegram, services.redis)
     assert await list_scored(services) == [*list_message_ids(batch), newer.id]
 
@@ -297,7 +297,7 @@ async def test_only_the_update_that_triggers_a_routing_bug_is_skipped(
         return step(item, *arguments)
 
     monkeypatch.setattr(module, faulty_step, step_with_bug)
-    async with run_bot(**choose_public_address() if is_webhook else {}):
+    async with run_bot(**choose_public_address("webhook") if is_webhook else {}):
         await wait_until(lambda: sum(bool(chat.sent) for chat in chats) == count - 1, "it replies")
         await wait_until_idle(telegram, services.redis)
     assert not chats[1].sent
