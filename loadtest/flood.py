@@ -66,6 +66,20 @@ def summarize_offers(offers: Sequence[Offer], ended_s: float) -> Flood:
     )
 
 
+def count_steadily_scored(offers: Sequence[Offer], since_s: float, ended_s: float) -> int:
+    """Count the guesses that were admitted in a period, or those scored in it if they are fewer.
+
+    The scored count alone would include the backlog from before load shedding started.
+    """
+    admitted = 0
+    scored = 0
+    for offer in offers:
+        if offer.scored_s is not None:
+            admitted += since_s <= offer.sent_s
+            scored += since_s <= offer.scored_s <= ended_s
+    return min(admitted, scored)
+
+
 def summarize_responses(offered: int, responses: Sequence[Response]) -> Flood:
     """Summarize Mini App requests. Those skipped for lack of a connection count as waiting."""
     latencies_ms = [each.latency_ms for each in responses if 200 <= each.status < 400]

@@ -17,12 +17,14 @@ _FLOOD: Final = "--scenario guesses --rooms 10 --rate 50 --duration 3"
 
 
 def find_problems(folder: Path) -> list[str]:
-    """Check the report of a single run for missing files and lost guesses."""
+    """Check the report of a single run for missing files, process exits and lost guesses."""
     names = ("results.json", "flood.png", "report.html")
     missing = [f"{name} is missing" for name in names if not (folder / name).exists()]
     if missing:
         return missing
     (run,) = json.loads((folder / "results.json").read_text())["runs"]
+    if exits := run["measured"]["exits"]:
+        return list(exits)
     audit = run["measured"]["audit"]
     if not audit["accepted"] or not run["flood"]["offered"]:
         return ["the flood did not reach the bot"]

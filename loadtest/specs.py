@@ -135,10 +135,10 @@ class RunSpec:
     @property
     def installation(self) -> str:
         setup = SETUPS[self.setup].format(workers=_describe_workers(self.worker_count))
-        text = f"{setup}, {self.via} mode"
+        network = "no network delay"
         if self.round_trip_ms:
-            text += f", {self.round_trip_ms:,} ms round trip to Telegram"
-        return text
+            network = f"{self.round_trip_ms:,} ms round trip"
+        return f"{setup}, {self.via} mode, {network} to Telegram"
 
     @property
     def description(self) -> str:

@@ -1,4 +1,10 @@
-from loadtest.flood import Offer, Response, summarize_offers, summarize_responses
+from loadtest.flood import (
+    Offer,
+    Response,
+    count_steadily_scored,
+    summarize_offers,
+    summarize_responses,
+)
 from loadtest.measurements import Flood
 
 
@@ -19,6 +25,12 @@ def test_every_sent_guess_is_counted_as_scored_rejected_or_waiting() -> None:
         p95_ms=4_000,
         max_ms=4_000,
     )
+
+
+def test_steady_throughput_excludes_the_initial_backlog_and_guesses_scored_too_late() -> None:
+    steady = [Offer(6, 1, scored_s=7), Offer(6, 2)]
+    assert count_steadily_scored([*steady, Offer(1, 3, scored_s=6)], since_s=5, ended_s=10) == 1
+    assert count_steadily_scored([*steady, Offer(6, 3, scored_s=11)], since_s=5, ended_s=10) == 1
 
 
 def test_miniapp_requests_without_response_are_counted_as_waiting() -> None:
