@@ -15,7 +15,7 @@ _WINDOW_MS: Final = 10_000
 _FIRST_INTERVAL_MS: Final = 1_000
 """Message dates are whole seconds, so the first message of a sender is assumed to cover one."""
 _NEWCOMER_RATE: Final = 0.25
-"""The rate assumed for an unknown sender, so that ``Allowance`` prefers known, slower players."""
+"""The rate assumed for an unknown sender, so that known, slower players are admitted first."""
 
 
 @dataclass(slots=True)

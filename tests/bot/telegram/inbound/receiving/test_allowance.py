@@ -1,4 +1,4 @@
-"""The feedback loop, against a simulated queue at Telegram. Time is simulated too."""
+"""Load shedding, against a simulated queue at Telegram. Time is simulated too."""
 
 import heapq
 import random
@@ -117,7 +117,7 @@ def test_overload_is_shed_until_the_queue_is_short_and_only_flooders_lose_texts(
     players = [play("ordinary", tg_user_id, 6, 40) for tg_user_id in range(5)]
     players.append(play("fast", 5, 2, 40))
     bot.receive(flood(rate, 40, rooms=rooms, accounts=rate), *players)
-    assert bot.find_max_delay_s(since_s=30) < 0.7
+    assert bot.find_max_delay_s(since_s=30) < 1
     assert {text.role for text in bot.dropped} == {"flooder"}
     assert bot.max_behind_ms < 30_000
 
@@ -191,6 +191,12 @@ def test_flooding_room_is_served_and_gauge_grows_if_polling_never_catches_up() -
     assert bot.admitted["flooder"] > 2_000 + 25 * bot.now_s
     assert bot.max_behind_ms > 60_000
     assert bot.metrics.polling_behind_ms == 0
+
+
+def test_room_flooded_by_one_script_is_served_if_polling_never_catches_up() -> None:
+    bot = Bot(capacity=1_000, round_trip_ms=100)
+    bot.receive(flood(1_500, 8, accounts=1))
+    assert bot.admitted["flooder"] > 2_000 + 25 * (bot.now_s - 5)
 
 
 def test_gauge_restarts_after_a_pause_in_polling() -> None:

@@ -323,20 +323,30 @@ async def test_service_messages_and_membership_changes_are_never_shed(
 
 
 @on_each_kind
-async def test_shedding_ends_eight_seconds_after_the_last_overload(
+async def test_poll_that_is_not_full_keeps_its_excess_texts_but_not_presses_or_commands(
     shedder: Shedder, flooded: Chat, ben: User, send: Send
 ) -> None:
-    poll(shedder, send(flooded, [ben], 3_000))
-    early = send(flooded, [ben], 99)
-    poll(shedder, early, now_ms=500)
+    poll(shedder, send(flooded, [ben], 300))
+    flood = send(flooded, [ben], 99)
+    poll(shedder, flood)
+    assert count_read(flood) == (99 if send is type_texts else 0)
+
+
+@pytest.mark.parametrize(("full_polls", "ends_ms"), [(1, 8_000), (2, 9_000)])
+async def test_overload_ends_eight_seconds_after_the_last_two_consecutive_full_polls(
+    shedder: Shedder, flooded: Chat, ben: User, full_polls: int, ends_ms: int
+) -> None:
+    shedder.shed([], 1_000)
+    poll(shedder, tap(flooded, [ben], full_polls * 100 + 1), now_ms=1_000)
+    early = tap(flooded, [ben], 99)
+    poll(shedder, early, ends_ms - 1)
     assert count_read(early) < 99
-    for _ in range(30):
-        late = send(flooded, [ben], 99)
-        poll(shedder, late, now_ms=8_000)
-        assert count_read(late) == 99
+    late = tap(flooded, [ben], 99)
+    poll(shedder, late, ends_ms)
+    assert count_read(late) == 99
 
 
-@pytest.mark.parametrize(("resumes_ms", "read"), [(8_000, 200), (10_000, 2_000)])
+@pytest.mark.parametrize(("resumes_ms", "read"), [(7_000, 70), (8_000, 2_000)])
 async def test_burst_allowance_is_not_reset_if_flood_resumes_immediately(
     shedder: Shedder, flooded: Chat, ben: User, resumes_ms: int, read: int
 ) -> None:
