@@ -23,6 +23,7 @@ class Model:
         ceiling: int,
         cap: int,
         lane_cap: int,
+        reserve_percent: int,
         max_attempts: int,
         jobs_per_cycle: int | None,
     ) -> None:
@@ -31,6 +32,7 @@ class Model:
         self._ceiling = ceiling
         self._jobs_per_cycle = jobs_per_cycle
         self._caps = cap, lane_cap
+        self._reserve_percent = reserve_percent
         self._max_attempts = max_attempts
         self._visit: tuple[str, int] | None = None
         self.expirations = 0
@@ -61,6 +63,8 @@ class Model:
         waiting = state.pending.get(it.group, [])
         if waiting:
             ahead = state.turns.get(it.group, {}).get(lane, 0) - self._turn(it.group, 0) + 1
+            if ahead <= 0:
+                cap += cap * self._reserve_percent // 100
             if len(waiting) >= cap or (len(waiting) >= lane_cap and ahead >= lane_cap):
                 return Admission.FULL
         note = f"\0{it.dedup}" if it.dedup else ""

@@ -42,6 +42,7 @@ class Soak:
         is_exclusive = seed % 2 == 1
         jobs_per_cycle = self._random.choice([6, 16, 200]) if is_exclusive else None
         ceiling = 100 if is_exclusive else self._random.choice([1, 3])
+        reserve_percent = 30 if seed % 3 else 0
         self._lanes = Lanes(
             redis,
             "cm",
@@ -51,12 +52,14 @@ class Soak:
             jobs_per_cycle=jobs_per_cycle,
             cap=CAP,
             lane_cap=LANE_CAP,
+            reserve_percent=reserve_percent,
             max_attempts=max_attempts,
         )
         self._model = Model(
             ceiling=ceiling,
             cap=CAP,
             lane_cap=LANE_CAP,
+            reserve_percent=reserve_percent,
             max_attempts=max_attempts or 0,
             jobs_per_cycle=jobs_per_cycle,
         )
