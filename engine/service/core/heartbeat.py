@@ -37,9 +37,9 @@ class ProcessEvent(StrEnum):
     UPDATES = auto()
     """The process polled the update queue."""
     SCORING = auto()
-    """The process polled the scoring queue."""
+    """The process polled the guess queue."""
     DELIVERY = auto()
-    """The process polled the delivery queue."""
+    """The process polled the message queue."""
     POSTPONED = auto()
     """The process couldn't store some updates and left them for Telegram to redeliver."""
     FAILED = auto()

@@ -3,7 +3,7 @@
 Within a batch, the updates of a chat run in arrival order. Batches are filled round-robin by
 sender, so an update can overtake an earlier one from another sender.
 
-Admin commands such as ``/pause`` use a separate priority group for each chat, so they bypass the
+Admin commands such as ``/pause`` use a separate urgent group for each chat, so they bypass the
 chat backlog. They are queued there unless the sender is known not to be an admin.
 ``UpdateProcessor`` passes commands to ``bot/dispatcher.py``, and ``bot/commands.py`` defines them.
 
@@ -16,7 +16,6 @@ import asyncio
 import json
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
-from contextlib import asynccontextmanager
 from itertools import groupby
 from typing import Final
 
@@ -94,11 +93,15 @@ class UpdateWorker(PartitionWorkers):
         if updates.is_urgent(jobs[0].group):
             await self._handle_urgent_group(jobs)
             return
-        envelopes = _read_in_order(jobs)
+        envelopes = list(_read_in_order(jobs).values())
         if self._is_flooding(envelopes[0].tg_chat_id):
             await self._delay_next_visit(jobs)
-        async with self._removing_handled_after_error(jobs):
+        try:
             await self._handle_chat(envelopes)
+        except Exception:  # retry only the updates that were not handled
+            lanes = self._services.updates.of(jobs[0].group)
+            await lanes.complete(job for job in jobs if job.id in self._handled)
+            raise
 
     async def _delay_next_visit(self, jobs: Sequence[Job]) -> None:
         """Throttle a chat by delaying its next batch.
@@ -109,58 +112,55 @@ class UpdateWorker(PartitionWorkers):
         hold_ms = min(len(jobs) * _HOLD_PER_UPDATE_MS, _MAX_HOLD_MS)
         await self._services.updates.of(group).hold(group, hold_ms)
 
-    @asynccontextmanager
-    async def _removing_handled_after_error(
-        self, claimed: Sequence[Job], waiting: Sequence[Record] = ()
-    ) -> AsyncIterator[None]:
-        """On an exception, remove the jobs already handled, so that only the rest are retried."""
-        try:
-            yield
-        except Exception:
-            lanes = self._services.updates.of(claimed[0].group)
-            await lanes.drain_by_id(job.id for job in waiting if job.id in self._handled)
-            await lanes.complete(job for job in claimed if job.id in self._handled)
-            raise
-
     async def _handle_urgent_group(self, claimed: list[Job]) -> None:
         """Handle the claimed admin commands together with those still queued for the chat.
 
         Jobs are claimed round-robin by sender, but commands from different admins must run in
         arrival order. Reading unclaimed jobs is safe because this worker has exclusive access to
-        the group.
+        the group. They have no lease to complete, so they are deleted once they are done.
         """
         group = claimed[0].group
         lanes = self._services.updates.of(group)
         waiting = await lanes.inspector.browse(
             State.WAITING, group, _MAX_ADMIN_COMMANDS - len(claimed)
         )
-        async with self._removing_handled_after_error(claimed, waiting):
-            postponed = await self._handle_admin_commands(_read_in_order([*claimed, *waiting]))
-        kept_ids = {command.urgent_job_id for command in postponed}
-        await lanes.drain_by_id(job.id for job in waiting if job.id not in kept_ids)
-        await lanes.release(job for job in claimed if job.id in kept_ids)
+        done_ids = set()
+        try:
+            async for job_id in self._run_admin_commands(_read_in_order([*claimed, *waiting])):
+                done_ids.add(job_id)
+        except Exception:  # retry only the commands that are not done
+            await lanes.drain_by_id(job.id for job in waiting if job.id in done_ids)
+            await lanes.complete(job for job in claimed if job.id in done_ids)
+            raise
+        await lanes.drain_by_id(job.id for job in waiting if job.id in done_ids)
+        await lanes.release(job for job in claimed if job.id not in done_ids)
 
-    async def _handle_admin_commands(self, commands: Sequence[Envelope]) -> list[Envelope]:
+    async def _run_admin_commands(self, commands: dict[str, Envelope]) -> AsyncIterator[str]:
         """Run commands from admins in order, and move those from non-admins to the backlog.
 
-        Return the commands that were postponed.
+        Yield the job ID of each command once it is done. The others must stay queued.
         """
-        tg_sender_ids = {command.tg_sender_id for command in commands}
-        non_admin_ids = await self._admins.find_non_admins(commands[0].tg_chat_id, tg_sender_ids)
-        of_admins = [each for each in commands if each.tg_sender_id not in non_admin_ids]
-        of_members = [each for each in commands if each.tg_sender_id in non_admin_ids]
-        if of_members and len(commands) == _MAX_ADMIN_COMMANDS:
-            # The batch is full, so an earlier command from an admin may still be in the queue.
-            await self._move_to_backlog(of_members)
-            return of_admins
-        for command in of_admins:
-            await self._handle_once(command)
-            # Store the idempotency key even if the command was rejected. Otherwise a redelivered
-            # /resume could end a later pause.
-            await requests.mark_processed(self._services, command.request_id)
-            self._handled[command.urgent_job_id] = None
-        await self._move_to_backlog(of_members)
-        return []
+        of_admins, of_members = await self._split_by_rights(commands)
+        # If members helped to fill the batch, an earlier command from an admin may still be queued.
+        may_be_incomplete = of_members and len(commands) == _MAX_ADMIN_COMMANDS
+        if not may_be_incomplete:
+            for job_id in of_admins:
+                await self._handle_once(commands[job_id])
+                # Store the idempotency key even if the command was rejected. Otherwise a
+                # redelivered /resume could end a later pause.
+                await requests.mark_processed(self._services, commands[job_id].request_id)
+                yield job_id
+        await self._move_to_backlog([commands[job_id] for job_id in of_members])
+        for job_id in of_members:
+            yield job_id
+
+    async def _split_by_rights(self, commands: dict[str, Envelope]) -> tuple[list[str], list[str]]:
+        """Return the job IDs of the commands from admins, and of those from other members."""
+        (tg_chat_id,) = {each.tg_chat_id for each in commands.values()}
+        tg_sender_ids = {each.tg_sender_id for each in commands.values()}
+        non_admin_ids = await self._admins.find_non_admins(tg_chat_id, tg_sender_ids)
+        of_members = [key for key, each in commands.items() if each.tg_sender_id in non_admin_ids]
+        return [key for key in commands if key not in of_members], of_members
 
     async def _move_to_backlog(self, envelopes: Sequence[Envelope]) -> None:
         try:
@@ -206,10 +206,10 @@ class UpdateWorker(PartitionWorkers):
             await self._processor.process(envelope.update)
 
 
-def _read_in_order(jobs: Iterable[Job | Record]) -> list[Envelope]:
-    """Decode the updates in the jobs and return them in arrival order."""
+def _read_in_order(jobs: Iterable[Job | Record]) -> dict[str, Envelope]:
+    """Decode the updates in the jobs and return them by job ID, in arrival order."""
     in_order = sorted(jobs, key=lambda job: job.seq)
-    return [read_envelope(json.loads(job.payload)) for job in in_order]
+    return {job.id: read_envelope(json.loads(job.payload)) for job in in_order}
 
 
 def _split_into_steps(envelopes: Sequence[Envelope]) -> Iterator[Iterable[list[Envelope]]]:

@@ -55,7 +55,7 @@ class Envelope:
 
     @property
     def urgent_job_id(self) -> str:
-        """The job ID to use in the priority queue group.
+        """The job ID to use in the urgent group.
 
         It differs from ``job_id`` so that an admin command sent by a non-admin can be moved to the
         regular group without being treated as a duplicate.

@@ -160,8 +160,8 @@ class Poller:
 
     async def _store(self, admitted: list[Json], polled: list[Json], stop: asyncio.Event) -> None:
         sanitized = [sanitize_update(update, self._bot.username) for update in admitted]
-        is_urgent = len(polled) == FULL_POLL and len(admitted) < FULL_POLL
-        if not await self._inbox.store_poll(sanitized, is_urgent=is_urgent):
+        is_partly_shed = len(polled) == FULL_POLL and len(admitted) < FULL_POLL
+        if not await self._inbox.store_poll(sanitized, is_partly_shed=is_partly_shed):
             await self._postpone(stop)
             return
         if polled:

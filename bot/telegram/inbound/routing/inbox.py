@@ -59,13 +59,13 @@ class Inbox:
         """
         return await self._attempt(self._store(updates, min_journaled=math.inf))
 
-    async def store_poll(self, updates: Sequence[Json], *, is_urgent: bool = False) -> bool:
+    async def store_poll(self, updates: Sequence[Json], *, is_partly_shed: bool = False) -> bool:
         """Like ``store``, but save a large batch in the journal and route it in the background.
 
-        The next call waits for that, so batches stay in order. Set ``is_urgent`` if the poll
-        was full and partly shed. A batch of any size is then journaled, to poll again sooner.
+        The next call waits for that, so batches stay in order. Set ``is_partly_shed`` if a full
+        poll lost updates to load shedding. Any batch is then journaled, to poll again sooner.
         """
-        min_journaled = 1 if is_urgent else LARGE_BATCH
+        min_journaled = 1 if is_partly_shed else LARGE_BATCH
         return await self._attempt(self._store(updates, min_journaled))
 
     async def recover(self) -> None:

@@ -37,7 +37,7 @@ class Router:
 
     def __init__(self, services: Services, admins: ChatAdmins) -> None:
         self._services = services
-        self._typed_guesses = TypedGuesses(GuessIntake(services))
+        self._typed_guesses = TypedGuesses(GuessIntake(services), services.metrics)
         self._queue = UpdateQueue(services, admins)
         self._recent_messages = RecentMessages(services.redis)
 
@@ -76,13 +76,10 @@ class Router:
         self._services.metrics.updates.labels("failed").inc()
 
     async def _enqueue(self, envelopes: Sequence[Envelope]) -> None:
-        by_route = await self._typed_guesses.submit(envelopes)
-        self._services.metrics.updates.labels(Outcome.ACCEPTED).inc(
-            len(by_route[Route.GUESS_QUEUE])
-        )
-        self.record_chatter(by_route[Route.NOWHERE])
-        await self._queue.enqueue(by_route[Route.UPDATE_QUEUE], CHAT_CAP)
-        await self._queue.enqueue(by_route[Route.REFUSAL], REFUSED_GUESSES_CAP)
+        remaining = await self._typed_guesses.enqueue_valid(envelopes)
+        self.record_chatter(remaining[Route.NOWHERE])
+        await self._queue.enqueue(remaining[Route.UPDATE_QUEUE], CHAT_CAP)
+        await self._queue.enqueue(remaining[Route.REFUSAL], REFUSED_GUESSES_CAP)
 
     def record_chatter(self, envelopes: Sequence[Envelope]) -> None:
         """Record message IDs in the background, to track how far the board has scrolled up."""

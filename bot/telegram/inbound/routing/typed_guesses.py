@@ -5,7 +5,6 @@ a guess from 1.3-3.4 ms to 0.2-0.4 ms.
 """
 
 import asyncio
-from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Final
@@ -16,6 +15,8 @@ from bot.telegram.inbound.parsing.envelopes import Envelope, UpdateKind
 from bot.telegram.inbound.parsing.senders import read_typed_text
 from engine.game.model import ChatLocation
 from engine.service.core import errors
+from engine.service.core.context import Outcome
+from engine.service.core.metrics import Metrics
 from engine.service.play.intake import GuessIntake
 from engine.service.play.validation import Route, TypedText
 
@@ -26,19 +27,22 @@ _SQL_TIMEOUT_S: Final = 1
 class TypedGuesses:
     """Enqueues the valid guesses in a batch of updates, falling back to handlers on any error."""
 
-    def __init__(self, intake: GuessIntake) -> None:
+    def __init__(self, intake: GuessIntake, metrics: Metrics) -> None:
         self._intake = intake
+        self._metrics = metrics
         self._former_tg_chat_ids = TTLCache[int, int](10_000, ttl=60)
         """Maps new supergroup IDs to the old chat IDs, which rooms use until they are migrated."""
 
-    async def submit(self, envelopes: Sequence[Envelope]) -> defaultdict[Route, list[Envelope]]:
-        """Enqueue the valid guesses, and return all updates grouped by ``Route``."""
+    async def enqueue_valid(self, envelopes: Sequence[Envelope]) -> dict[Route, list[Envelope]]:
+        """Enqueue the valid guesses, and return the remaining updates grouped by ``Route``."""
         self._remember_former_chats(envelopes)
         results = await self._try_submitting([each for each in envelopes if each.may_be_guess])
-        by_route = defaultdict(list)
+        by_route: dict[Route, list[Envelope]] = {route: [] for route in Route}
         for envelope in envelopes:
             default = Route.NOWHERE if envelope.kind is UpdateKind.CHATTER else Route.UPDATE_QUEUE
             by_route[results.get(envelope, default)].append(envelope)
+        enqueued = by_route.pop(Route.GUESS_QUEUE)
+        self._metrics.updates.labels(Outcome.ACCEPTED).inc(len(enqueued))
         return by_route
 
     async def _try_submitting(self, typed: Sequence[Envelope]) -> dict[Envelope, Route]:

@@ -38,7 +38,7 @@ class UpdateQueue:
         self._refused.report(refused, Rejection.INBOX_FULL)
 
     async def _enqueue_urgent(self, envelopes: Sequence[Envelope]) -> list[Envelope]:
-        """Enqueue admin commands in the priority group of each chat, and return any rejected.
+        """Enqueue admin commands in the urgent group of each chat, and return any rejected.
 
         A full group still accepts a few commands per sender, so a flood can't lock out an admin.
         """

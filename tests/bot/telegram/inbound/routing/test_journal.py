@@ -109,7 +109,7 @@ async def test_small_remainder_of_a_poll_is_journaled_during_an_overload(
     services: Services, telegram: FakeTelegram, batch: list[Json]
 ) -> None:
     async with open_inbox(services, telegram) as inbox:  # closing it cancels the routing task
-        assert await inbox.store_poll(batch[:1], is_urgent=True)
+        assert await inbox.store_poll(batch[:1], is_partly_shed=True)
     assert await services.redis.exists(JOURNAL)
 
 
