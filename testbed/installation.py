@@ -165,11 +165,6 @@ def find_baseline_python() -> str | None:
     checkout = os.environ.get("CODEMOJEX_BASELINE")
     if not checkout:
         return None
-    if not Path(checkout, "migrations/versions/0016_conventional_names.py").exists():
-        sys.exit(
-            f"CODEMOJEX_BASELINE ({checkout}) is not a checkout of 0.13.0 or later, so these tools "
-            "cannot read its database; use a newer checkout, or run that version's own benchmarks"
-        )
     return str(Path(checkout).absolute() / ".venv" / "bin" / "python")
 
 

@@ -130,12 +130,14 @@ def unpack(file: Path, folder: Path) -> Unpacked:
 
 
 def _extract(archive: ZipFile, folder: Path) -> Unpacked:
-    if "valkey.rdb" in archive.namelist():
+    names = archive.namelist()
+    predates_manifests = SQLITE_FILE in names and _MANIFEST not in names
+    manifest = {} if predates_manifests else json.loads(archive.read(_MANIFEST))
+    if predates_manifests or _parse_version(manifest["version"]) < [0, 13]:
         raise ProgramError(
-            f"{archive.filename} has the backup format of Codemojex 0.5, which is no longer "
-            "supported; restore it with 0.12.0 first, and make a new backup"
+            f"{archive.filename} is from before Codemojex 0.13.0; upgrade it with 0.15.0 first, by "
+            "restoring it there and making a new backup"
         )
-    manifest = json.loads(archive.read(_MANIFEST))
     if _parse_version(manifest["version"]) > _parse_version(version("codemojex")):
         raise ProgramError(
             f"{archive.filename} was created by Codemojex {manifest['version']}, which is newer "

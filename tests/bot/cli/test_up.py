@@ -62,22 +62,6 @@ async def test_slow_startup_steps_are_announced_and_migrations_only_if_needed(
 
 
 @pytest.mark.slow
-async def test_files_outside_the_bot_data_directory_are_not_modified(
-    telegram: FakeTelegram, tmp_path: Path
-) -> None:
-    """Up to 0.10.0, `codemojex play` stored its database directly in ``.data``."""
-    old_game = tmp_path / ".data/codemojex.sqlite"
-    old_game.parent.mkdir()
-    old_game.write_text("opening this as a database would fail")
-    chat = telegram.private(telegram.user("Ana"))
-    async with run_up(telegram, tmp_path):
-        await chat.send(chat.owner, "/newgame")
-        await chat.wait_for("Round 1")
-    assert set(old_game.parent.iterdir()) == {old_game, tmp_path / HOME}
-    assert old_game.read_text() == "opening this as a database would fail"
-
-
-@pytest.mark.slow
 async def test_killed_process_resumes_without_lost_or_duplicate_guesses(
     telegram: FakeTelegram, tmp_path: Path
 ) -> None:

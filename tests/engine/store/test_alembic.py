@@ -126,10 +126,10 @@ def test_sqlite_indexes_match_their_definitions(migrated_sqlite: str) -> None:
 @pytest.mark.slow
 async def test_common_alembic_commands_work_without_setup(project: Path) -> None:
     versions = project / "migrations/versions"
-    count = len(list(versions.glob("*.py")))
+    newest, _, _ = max(versions.glob("*.py")).name.partition("_")
     for command in ("check", "history", "heads", "revision --autogenerate -m next"):
         await run_alembic(project, command)
-    assert (versions / f"{count + 1:04}_next.py").exists()
+    assert (versions / f"{int(newest) + 1:04}_next.py").exists()
     for command in ("upgrade head", "current", "stamp head"):
         await run_alembic(project, command)
     assert (project / HOME / SQLITE_FILE).exists()

@@ -6,8 +6,9 @@ import pytest
 from alembic.autogenerate import compare_metadata
 from alembic.runtime.migration import MigrationContext
 from sqlalchemy import Connection, text
-from sqlalchemy.exc import DBAPIError
 
+from bot.runtime.startup import open_database
+from bot.settings import load_settings
 from engine.store.database import Database
 from engine.store.tables import metadata
 from engine.store.urls import parse_database_url
@@ -64,15 +65,18 @@ async def test_migrated_indexes_and_constraints_match_a_new_schema(database_url:
     await database.close()
 
 
-async def test_forgotten_0_12_process_sees_the_new_schema_as_an_outage(database_url: str) -> None:
-    """If its health check passed, it would dead-letter guesses instead of releasing them."""
-    old_health_check = text("DELETE FROM outbox WHERE false")
+@pytest.mark.parametrize("revision", ["0015", "20261229_marks"])
+async def test_database_from_before_0_13_is_rejected_with_advice(
+    database_url: str, revision: str
+) -> None:
     database = Database(database_url)
-    await upgrade(database)
-    with pytest.raises(DBAPIError, match=r"no such table|does not exist"):
-        async with open_transaction(database) as sql:
-            await sql.execute(old_health_check)
+    async with database.transaction() as sql:
+        await sql.execute(text(f"CREATE TABLE alembic_version AS SELECT '{revision}' version_num"))
+        await sql.execute(text("CREATE TABLE installation (id TEXT, bot_ref BIGINT)"))
     await database.close()
+    with pytest.raises(WrongSchemaError, match=r"upgrade it with 0\.15\.0 first"):
+        async with open_database(load_settings(), database_url, is_migrating=True):
+            pass
 
 
 async def test_schema_version_mismatch_is_reported_and_changes_nothing(database_url: str) -> None:

@@ -101,7 +101,7 @@ async def _launch_mini_app(stage: Stage, user: User, start: str) -> None:
     headers = {"authorization": f"tma {launch_data(stage.telegram, user)}"}
     path = f"page/stream?start={start}"
     while True:
-        async with stage.http.stream("GET", path, headers=headers) as stream:
+        async with stage.http.stream("POST", path, headers=headers) as stream:
             if not stream.is_server_error:
                 session = json.loads((await anext(stream.aiter_lines())).removeprefix("data:"))
                 stage.http.headers["authorization"] = f"Bearer {session['token']}"

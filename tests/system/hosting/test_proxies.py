@@ -149,7 +149,7 @@ async def test_webhook_and_event_stream_work_behind_nginx_path_prefix(
             assert (await http.get("/console/enter")).status_code == 200
             headers = {"authorization": f"tma {launch_data(telegram, ana)}"}
             path = f"/page/stream?start={await read_link(group)}"
-            async with http.stream("GET", path, headers=headers) as stream:
+            async with http.stream("POST", path, headers=headers) as stream:
                 async for line in stream.aiter_lines():
                     if "Friday Friends" in line:
                         break

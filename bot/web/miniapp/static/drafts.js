@@ -3,9 +3,9 @@
 const ITEM = "codemojex";
 const KEPT_ROUNDS = 8;
 
-/** Whether a draft belongs to this player and round. Drafts from 0.10.0 match any player. */
+/** Whether a draft belongs to this player and round. */
 const isDraftOf = (saved, playerId, roundId) =>
-  saved.roundId === roundId && (saved.player ?? playerId) === playerId;
+  saved.roundId === roundId && saved.player === playerId;
 
 /** Return a player's saved `{draft, place}` of a round, or undefined. */
 export const loadDraft = (playerId, roundId) =>
