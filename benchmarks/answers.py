@@ -51,10 +51,11 @@ class _Run:
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
+    if is_quick:
+        yield from _report_waits("plus 2 in slow mode", _Plan(40, slow_groups=2, duration_s=5))
+        return
     quiet = _Plan(groups=300, duration_s=30)
     yield from _report_waits("no global limit", quiet)
-    if is_quick:
-        return
     yield from _report_waits("plus 150 in slow mode", replace(quiet, slow_groups=150))
     aim = "about the same as with no limit"
     held = replace(quiet, slow_groups=100, holds_slow_mode=True)

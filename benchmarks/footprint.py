@@ -15,7 +15,7 @@ from sqlalchemy import column, text
 
 from benchmarks.crowd import PLAYERS_PER_GROUP, Action, act_in_turn, wait_for_rows
 from benchmarks.figure import Figure
-from benchmarks.processes import PROCESSES, find_pids, open_installation, read_resident_bytes
+from benchmarks.processes import PROCESSES, open_installation, read_resident_bytes
 from bot.runtime.startup import open_services
 from bot.settings import load_settings
 from engine.service.core.context import Services
@@ -35,7 +35,7 @@ _SQLITE_BYTES: Final = """
 def measure(*, is_quick: bool) -> Iterator[Figure]:
     for database in PROCESSES:
         with open_installation(database) as installation:
-            yield from uvloop.run(_play(installation, database, groups=25 if is_quick else 200))
+            yield from uvloop.run(_play(installation, database, groups=5 if is_quick else 200))
 
 
 async def _play(installation: Installation, database: str, groups: int) -> list[Figure]:
@@ -70,7 +70,6 @@ class _Run:
         self._installation = installation
         self._telegram = telegram
         self._title = title
-        self._pids = find_pids(installation)
         self._guesses = 0
 
     async def play_in_chats(self, players: Sequence[Player]) -> None:
@@ -84,10 +83,10 @@ class _Run:
         await self._wait_until_idle()
 
     async def measure_sizes(self) -> None:
-        for name in self._installation.processes:
+        for name, process in self._installation.processes.items():
             self._add_figure(
                 f"resident memory of `codemojex {name}`",
-                read_resident_bytes(self._pids[name]) / 1e6,
+                read_resident_bytes(process.pid) / 1e6,
                 "MB",
             )
         groups = len(self._telegram.chats)

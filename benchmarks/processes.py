@@ -20,13 +20,11 @@ PROCESSES: Final = {"SQLite": ("up",), "PostgreSQL": ("bot", "worker")}
 
 
 @contextmanager
-def open_installation(
-    database: str = "PostgreSQL", *, is_durable: bool = True
-) -> Iterator[Installation]:
+def open_installation(database: str = "PostgreSQL") -> Iterator[Installation]:
     """Start Valkey and PostgreSQL with empty temporary data directories."""
     with (
         tempfile.TemporaryDirectory(prefix="codemojex-bench-") as home,
-        Installation(Path(home), is_durable=is_durable) as installation,
+        Installation(Path(home)) as installation,
     ):
         if database == "SQLite":
             installation.database_url = f"sqlite:///{home}/codemojex.sqlite"
@@ -39,25 +37,19 @@ def list_pythons() -> list[str]:
 
 
 @asynccontextmanager
-async def run_up(python: str, database: str, telegram: FakeTelegram) -> AsyncIterator[Installation]:
-    """Run ``codemojex up`` with its defaults."""
-    with open_installation(database) as installation:
-        installation.python = python
-        await asyncio.to_thread(installation.configure, telegram.url, telegram.token)
-        await installation.start("up")
-        yield installation
-        installation.kill("up")  # a graceful shutdown would first send the pending replies
-
-
-@asynccontextmanager
 async def run_strictly(python: str) -> AsyncIterator[tuple[FakeTelegram, Database]]:
     """Run ``codemojex up`` on SQLite. Fail if it exceeds a documented rate limit."""
-    async with FakeTelegram() as telegram, run_up(python, "SQLite", telegram) as installation:
-        database = Database(installation.database_url)
-        try:
-            yield telegram, database
-        finally:
-            await database.close()
+    async with FakeTelegram() as telegram:
+        with open_installation("SQLite") as installation:
+            installation.python = python
+            await asyncio.to_thread(installation.configure, telegram.url, telegram.token)
+            await installation.start("up")
+            database = Database(installation.database_url)
+            try:
+                yield telegram, database
+            finally:
+                await database.close()
+            installation.kill("up")  # a graceful shutdown would first send the pending replies
     telegram.assert_clean()
 
 
@@ -73,17 +65,6 @@ def pin_to_one_core() -> Iterator[None]:
             stack.callback(os.sched_setaffinity, 0, cores)
             os.sched_setaffinity(0, {min(cores)})
         yield
-
-
-def find_pids(installation: Installation) -> dict[str, int]:
-    """Return the PIDs of the application processes, Valkey and PostgreSQL, by name."""
-    pids = {name: process.pid for name, process in installation.processes.items()}
-    assert installation.valkey.pid is not None
-    pids["Valkey"] = installation.valkey.pid
-    if installation.database_url.startswith("postgres"):
-        assert installation.postgres.pid is not None
-        pids["PostgreSQL"] = installation.postgres.pid
-    return pids
 
 
 def read_cpu_s(pid: int) -> float:

@@ -169,7 +169,7 @@ class RunSpec:
         return self.scenario == "burst" and self.via == "polling"
 
     @property
-    def alone_s(self) -> float:
+    def baseline_s(self) -> float:
         return min(max(self.duration_s / 2, 10), 60)
 
     @property
@@ -179,7 +179,7 @@ class RunSpec:
     @property
     def expected_s(self) -> float:
         """The estimated run time in seconds. The run takes longer if a backlog clears slowly."""
-        return self.quiet_interval_s + self.alone_s + self.duration_s + _OVERHEAD_S
+        return self.quiet_interval_s + self.baseline_s + self.duration_s + _OVERHEAD_S
 
 
 def describe_duration(specs: Iterable[RunSpec]) -> str:

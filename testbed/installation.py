@@ -29,16 +29,11 @@ class Installation:
 
     Args:
         home: the directory for data and logs.
-        is_durable: whether the servers fsync before responding. Required for crash tests.
     """
 
-    def __init__(self, home: Path, *, is_durable: bool = True) -> None:
+    def __init__(self, home: Path) -> None:
         self.home = home
-        if is_durable:
-            self.valkey = EmbeddedValkey(home / "valkey")
-        else:
-            self.valkey = EmbeddedValkey(home / "valkey", options={"appendfsync": "no"})
-        self._is_durable = is_durable
+        self.valkey = EmbeddedValkey(home / "valkey")
         self.database_url = ""
         self.python = sys.executable
         self.program = ["-m", "bot.cli"]
@@ -49,8 +44,6 @@ class Installation:
     @cached_property
     def postgres(self) -> PostgresServer:
         """Created on first use, which may download PostgreSQL."""
-        if not self._is_durable:
-            return PostgresServer()
         return PostgresServer({"fsync": "on", "synchronous_commit": "on", "full_page_writes": "on"})
 
     def __enter__(self) -> Self:

@@ -56,9 +56,7 @@ CODEMOJEX: Final = Bot("Codemojex", (sys.executable, "-m", "bot.cli", "up"))
 QUEUED_BOT: Final = Bot(
     "Queued bot", (sys.executable, "-m", "benchmarks.plain.queued_bot"), "aiogram, taskiq_redis"
 )
-OPTIMIZED_BOT: Final = Bot(
-    "Plain bot", (sys.executable, "-m", "benchmarks.plain.optimized_bot"), "aiogram"
-)
+PLAIN_BOT: Final = Bot("Plain bot", (sys.executable, "-m", "benchmarks.plain.plain_bot"), "aiogram")
 
 
 def list_versions() -> list[Bot]:

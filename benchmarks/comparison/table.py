@@ -11,7 +11,7 @@ from rich.table import Column, Table
 from benchmarks.comparison import scenarios
 from benchmarks.comparison.bots import (
     CODEMOJEX,
-    OPTIMIZED_BOT,
+    PLAIN_BOT,
     QUEUED_BOT,
     ROUND_TRIP_MS,
     Bot,
@@ -54,7 +54,7 @@ def print_comparison(*, is_quick: bool) -> None:
     """
     plan = QUICK_PLAN if is_quick else Plan()
     print("Comparing Codemojex with a bot on an ordinary job queue, and a plain bot.")
-    bots = select_runnable([*list_versions(), QUEUED_BOT, OPTIMIZED_BOT])
+    bots = select_runnable([*list_versions(), QUEUED_BOT, PLAIN_BOT])
     if is_quick:
         print("The quick run takes a minute or two, and is too short for meaningful results.")
     else:

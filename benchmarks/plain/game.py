@@ -47,7 +47,7 @@ class _Round:
     next_reply_s: float = 0
 
 
-class OptimizedGame:
+class PlainGame:
     """Serializes and merges the replies in each chat, and batches the writes of all chats.
 
     The handlers are idempotent. Guesses are stored in the order in which they are handled, and

@@ -19,7 +19,7 @@ from taskiq.api import run_receiver_task
 from taskiq_redis import RedisStreamBroker
 
 from benchmarks.plain.client import Client, build_bot
-from benchmarks.plain.game import DATABASE, OptimizedGame
+from benchmarks.plain.game import DATABASE, PlainGame
 from bot.runtime.lifecycle import tune_interpreter
 from engine.batcher import Batcher
 
@@ -92,7 +92,7 @@ async def _poll(bot: Bot) -> None:
 async def _main() -> None:
     bot = build_bot()
     async with aiosqlite.connect(DATABASE) as database:
-        broker.state.game = OptimizedGame(Client(bot), database)
+        broker.state.game = PlainGame(Client(bot), database)
         await broker.state.game.load()
         await broker.startup()
         working = run_receiver_task(

@@ -7,7 +7,7 @@ import time
 import pytest
 
 from benchmarks.comparison import scenarios
-from benchmarks.comparison.bots import OPTIMIZED_BOT, QUEUED_BOT, Bot, BotFailedError, run_bot
+from benchmarks.comparison.bots import PLAIN_BOT, QUEUED_BOT, Bot, BotFailedError, run_bot
 from benchmarks.comparison.cpu import measure_costs
 from benchmarks.comparison.plan import QUICK_PLAN
 from benchmarks.comparison.table import select_runnable
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.slow
 _GUESSES = 50
 
 
-@pytest.mark.parametrize("baseline", [OPTIMIZED_BOT, QUEUED_BOT], ids=lambda bot: bot.name)
+@pytest.mark.parametrize("baseline", [PLAIN_BOT, QUEUED_BOT], ids=lambda bot: bot.name)
 async def test_baseline_stores_concurrent_guesses_and_merges_the_replies(baseline: Bot) -> None:
     async with run_bot(baseline) as bot:
         (group,) = await bot.watch(bot.open_groups(1))
@@ -40,16 +40,16 @@ async def test_queued_bot_replies_to_every_guess_and_stores_it_once_after_a_cras
 async def test_crash_scenario_counts_guesses_that_were_acknowledged_but_not_stored() -> None:
     program = """
 import uvloop
-from benchmarks.plain import game, optimized_bot
+from benchmarks.plain import game, plain_bot
 
-handle_text = game.OptimizedGame.handle_text
+handle_text = game.PlainGame.handle_text
 
 async def ignore_all_but_the_first_chat(self, tg_chat_id, *rest):
     if tg_chat_id == max(self._rounds):
         await handle_text(self, tg_chat_id, *rest)
 
-game.OptimizedGame.handle_text = ignore_all_but_the_first_chat
-uvloop.run(optimized_bot._main())
+game.PlainGame.handle_text = ignore_all_but_the_first_chat
+uvloop.run(plain_bot._main())
 """
     async with run_bot(Bot("Lossy bot", (sys.executable, "-c", program), "aiogram")) as bot:
         cells = await bot.watch(scenarios.measure_crash(bot, QUICK_PLAN))
@@ -78,7 +78,7 @@ async def test_unresponsive_bot_ends_the_benchmark(monkeypatch: pytest.MonkeyPat
 
 async def test_overloaded_generator_invalidates_results(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("benchmarks.latency._MAX_CPU_SHARE", 0)
-    async with run_bot(OPTIMIZED_BOT) as bot:
+    async with run_bot(PLAIN_BOT) as bot:
         cells = await bot.watch(scenarios.measure_flood(bot, QUICK_PLAN, rate=100))
     assert set(cells.values()) == {scenarios.INVALID}
 

@@ -15,10 +15,10 @@ from bot.texts.render import Renderer
 from demo.chat import list_visible
 from engine.game.model import Round
 from testbed.browser import open_browser
-from testbed.daily import solve_from_card
 from testbed.fake_telegram import Chat, FakeTelegram, Message, User
 from testbed.rounds import live_boards, read_round, start_round, tap
 from testbed.waiting import wait_until
+from tests.bot.telegram.daily import solve_from_card
 from tests.bot.telegram.guessing import choose, open_menu
 from tests.bot.telegram.phone import BIG, SMALL, Screen, show_chat
 from tests.support.browser import SCREENS, fill_screens, make_daily_guesses

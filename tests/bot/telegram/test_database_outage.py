@@ -1,5 +1,7 @@
 """Recovery when existing PostgreSQL connections stall but new connections work."""
 
+import asyncio
+
 import asyncpg
 from pydantic import SecretStr
 from sqlalchemy import make_url
@@ -9,6 +11,7 @@ from testbed.fake_telegram import Chat, User
 from testbed.rounds import start_round, wait_for_score
 from testbed.servers.postgres import PostgresServer
 from testbed.servers.proxy import Proxy
+from testbed.waiting import MAX_RECOVERY_S
 from tests.bot.running import RunBot
 from tests.support.databases import on_postgres
 
@@ -28,5 +31,5 @@ async def test_guess_gets_a_reply_even_if_a_dead_connection_holds_the_round_lock
             await other_worker.execute("BEGIN; SELECT id FROM rounds FOR NO KEY UPDATE")
             proxy.stall()
             await group.send(ana, wrong)
-            await wait_for_score(group)
+            await asyncio.wait_for(wait_for_score(group), MAX_RECOVERY_S)
             other_worker.terminate()

@@ -15,7 +15,7 @@ from loadtest.specs import RunSpec
 from testbed.installation import Installation, choose_public_settings, find_baseline_python
 
 
-class Product:
+class LocalBot:
     def __init__(self, installation: Installation, spec: RunSpec, log_dir: Path) -> None:
         self.installation = installation
         self.public_url: str | None = None
@@ -64,7 +64,7 @@ class Product:
 
 
 @contextmanager
-def open_product(spec: RunSpec, log_dir: Path) -> Iterator[Product]:
+def open_local_bot(spec: RunSpec, log_dir: Path) -> Iterator[LocalBot]:
     """Start Redis and the database. On exit, delete their data and copy logs to ``log_dir``."""
     with tempfile.TemporaryDirectory(prefix="codemojex-flood-") as home, ExitStack() as servers:
         installation = Installation(Path(home))
@@ -73,11 +73,11 @@ def open_product(spec: RunSpec, log_dir: Path) -> Iterator[Product]:
             installation.database_url = f"sqlite:///{home}/codemojex.sqlite"
         else:
             servers.enter_context(installation)
-        product = Product(installation, spec, log_dir)
+        local_bot = LocalBot(installation, spec, log_dir)
         try:
-            yield product
+            yield local_bot
         finally:
-            product.kill()
+            local_bot.kill()
             log_dir.mkdir(exist_ok=True)
             for log in Path(home).glob("*.log"):
                 shutil.copy(log, log_dir)

@@ -22,7 +22,7 @@ from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.http_client import open_http
 from testbed.installation import PORT, Installation
 from testbed.rounds import list_keys, live_boards, open_database, read_round, start_round, tap
-from testbed.waiting import TIMEOUT_S, wait_until
+from testbed.waiting import MAX_RECOVERY_S, TIMEOUT_S, wait_until
 
 _TIMEOUT_MS: Final = 60_000
 _SETTINGS: Final = {
@@ -70,10 +70,10 @@ class Drill:
         self._settings = settings
         self._players = players
 
-    async def play_through(self, trouble: Callable[[], None]) -> float:
-        """Inject a fault while all chats are guessing, and return the maximum latency in seconds.
+    async def play_through(self, trouble: Callable[[], None]) -> None:
+        """Inject a fault while all chats are guessing.
 
-        Fails unless every guess got a reply and was counted exactly once.
+        Fails unless every guess got a reply in time, and was counted exactly once.
         """
         stop = asyncio.Event()
         async with asyncio.TaskGroup() as group:
@@ -83,7 +83,7 @@ class Drill:
             await self._wait_for_answers()
             stop.set()
         await self._check_counts()
-        return max(task.result() for task in playing)
+        assert max(task.result() for task in playing) < MAX_RECOVERY_S
 
     async def tap_in_all_chats(self) -> User:
         """Let a new player tap two emoji in each chat."""

@@ -1,4 +1,4 @@
-from loadtest.flood import (
+from loadtest.flood_summary import (
     Offer,
     Response,
     count_steadily_scored,
