@@ -52,10 +52,16 @@ def find_size(places: int) -> Size:
     return next(size for size in SIZES.values() if size.places == places)
 
 
-def next_size(size: Size) -> Size:
-    """Return the next larger size, or ``size`` if it is the largest."""
-    larger = [other for other in SIZES.values() if other.places > size.places]
-    return larger[0] if larger else size
+def next_size(size: Size, *, is_solved: bool) -> Size:
+    """Suggest the next larger size after a win, and otherwise the next smaller one.
+
+    The largest size always leads back down. An unsolved round of the smallest size stays there.
+    """
+    sizes = list(SIZES.values())
+    index = sizes.index(size)
+    if is_solved and size != sizes[-1]:
+        return sizes[index + 1]
+    return sizes[max(index - 1, 0)]
 
 
 def count_points(secret: Sequence[str], guess: Sequence[str]) -> int:

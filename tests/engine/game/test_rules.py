@@ -65,8 +65,14 @@ def test_secret_has_distinct_emoji_from_its_keyboard(size: Size) -> None:
     assert drawn.commitment == compute_commitment(drawn.secret, drawn.nonce)
 
 
-def test_next_size_is_one_larger_up_to_classic() -> None:
-    assert [next_size(size).name for size in SIZES.values()] == ["normal", "classic", "classic"]
+@pytest.mark.parametrize(
+    ("is_solved", "names"),
+    [(True, ["normal", "classic", "normal"]), (False, ["easy", "easy", "normal"])],
+)
+def test_next_size_is_smaller_after_an_unsolved_round_or_the_largest_size(
+    names: list[str], *, is_solved: bool
+) -> None:
+    assert [next_size(size, is_solved=is_solved).name for size in SIZES.values()] == names
 
 
 def test_round_sizes_have_documented_parameters() -> None:

@@ -57,12 +57,20 @@ async def test_merged_replies_keep_all_their_buttons(
     assert private.sent[-1].message.labels == ["Delete my data", "▶ Play", "The rules"]
 
 
-async def test_round_over_message_in_group_has_one_button_row(
+@pytest.mark.usefixtures("large_burst", "no_chat_limits")
+async def test_round_over_buttons_lead_to_an_easier_or_harder_round_in_one_row(
     bot: Settings, group: Chat, ana: User
 ) -> None:
     right, _ = await start_round(bot, group, ana)
     await group.send(ana, right)
-    assert len((await group.wait_for("cracked it")).keyboard) == 1
+    over = await group.wait_for("cracked it")
+    for number, label in enumerate(["Harder: 5 of 12", "Easier: 4 of 8"], start=2):
+        assert len(over.keyboard) == 1
+        await group.press(ana, over, label)
+        await group.wait_for(f"Round {number}")
+        await group.send(ana, "/endgame")
+        over = await group.wait_for("The code was", number)
+    assert over.labels == ["▶ Next round"]
 
 
 async def test_add_to_group_button_appears_on_welcome_and_private_results(
