@@ -105,7 +105,7 @@ async def test_losing_player_sees_code_and_can_verify_it_after_puzzle_closes(
     await private.send(ben, "/newgame")
     await private.send(ben, "/endgame")
     await private.send(ben, "/seal")
-    await private.wait_for(daily.commitment, 2)
+    await private.wait_for(daily.commitment)
     assert not any(daily.nonce in sent.text for sent in private.sent)
 
     async with open_database(bot) as database, database.transaction() as sql:

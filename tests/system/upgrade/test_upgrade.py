@@ -17,6 +17,7 @@ from engine.game.messages import (
     AdminAction,
     BoardUpdate,
     GuessResult,
+    HelpPage,
     Leaderboard,
     Message,
     Profile,
@@ -75,15 +76,7 @@ async def upgraded(redis: Any, redis_url: str, database_url: str) -> AsyncIterat
         yield services
 
 
-@pytest.mark.parametrize("no_post", ["null", "0"])
-async def test_unsent_messages_from_previous_release_are_readable(
-    upgraded: Services, no_post: str
-) -> None:
-    body = sa.func.replace(
-        outbox_messages.c.body, '"channel_post_id":null', f'"channel_post_id":{no_post}'
-    )
-    async with upgraded.database.transaction() as sql:
-        await sql.execute(sa.update(outbox_messages).values(body=body))
+async def test_unsent_messages_from_previous_release_are_readable(upgraded: Services) -> None:
     rows = _SAMPLES["rows"]["outbox_messages"]
     written = {row["id"]: json.loads(row["body"])["kind"] for row in rows}
     assert {message.id: message.content.kind for message in await unsent(upgraded)} == written
@@ -92,6 +85,15 @@ async def test_unsent_messages_from_previous_release_are_readable(
     (reveal,) = await room.messages(RoundOver)
     (top,) = await room.messages(Leaderboard)
     assert reveal.week_leaders == top.all_time == (Winner(1, "Ana", 3),)
+
+
+async def test_rules_reply_queued_with_a_commitment_is_readable(room: Room) -> None:
+    """Up to 0.15.0, the rules included the commitment of the open round."""
+    await room.post("/rules")
+    body = '{"name":"rules","size":"normal","commitment":"318ee9","kind":"page"}'
+    async with room.services.database.transaction() as sql:
+        await sql.execute(sa.update(outbox_messages).values(body=body))
+    assert await room.messages(HelpPage) == [HelpPage("rules", "normal")]
 
 
 async def test_queued_work_drafts_and_pauses_survive_upgrade(

@@ -40,7 +40,7 @@ export function notify(sentence) {
 
 /** Build the elements that don't change during a round. */
 export function layOut() {
-  const { worth, keyboard, isDaily, commitment } = state.round;
+  const { worth, keyboard, isDaily } = state.round;
   const { style } = document.documentElement;
   style.setProperty("--places", worth.length);
   style.setProperty("--columns", Math.min(8, keyboard.length / 2));
@@ -51,7 +51,6 @@ export function layOut() {
   layOutStage(state.round);
   $("legend").replaceChildren(...legendElements());
   $("rules").replaceChildren(...rulesElements(state.round));
-  $("seal").lastChild.textContent = commitment;
   $("slots").replaceChildren(...worth.map(() => create("button", "")), create("output", ""));
   $("keyboard").replaceChildren(...keyboard.map(buttonElement));
 }

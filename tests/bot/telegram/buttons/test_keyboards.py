@@ -69,7 +69,7 @@ async def test_round_over_buttons_lead_to_an_easier_or_harder_round_in_one_row(
         await group.press(ana, over, label)
         await group.wait_for(f"Round {number}")
         await group.send(ana, "/endgame")
-        over = await group.wait_for("The code was", number)
+        over = await group.wait_for("It was", number)
     assert over.labels == ["▶ Next round"]
 
 

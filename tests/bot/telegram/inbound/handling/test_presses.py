@@ -335,11 +335,11 @@ async def test_commitment_is_shown_during_round_and_verifiable_afterwards(
     commitment = (await read_round(bot, group)).commitment
     board = live_boards(group)[-1]
     assert commitment not in board.text
-    await group.send(ben, "/rules")
+    await group.send(ben, "/seal")
     assert "/seal" in (await group.wait_for(commitment)).text
     await group.send(ana, right)
     reveal = await group.wait_for("cracked it")
-    press = await group.press(ben, reveal, data="s0KHTOWnGLuC")  # a button of version 0.2
+    press = await group.press(ben, reveal, data="s0KHTOWnGLuC")  # an unknown button
     assert await press.answer == "That button doesn't work any more."
     await start_round(bot, group, ana)
     await group.send(ben, "/seal")
