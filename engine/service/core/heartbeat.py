@@ -152,8 +152,8 @@ class Heartbeat:
         record.scoring_latency = self._scoring_latency.advance()
         record.reply_latency = self._reply_latency.advance()
         self._add_rejections(now_ms)
-        record.polling_behind_ms = self._metrics.polling_behind_ms
-        self._metrics.polling_behind_ms = 0
+        is_polling = now_ms < self._metrics.polling_behind_expires_ms
+        record.polling_behind_ms = self._metrics.polling_behind_ms if is_polling else 0
         minutes = _REJECTION_MINUTES if record.rejections else 1
         expires_ms = max([now_ms + minutes * _MINUTE_MS, *record.events.values()])
         text = json.dumps({key: getattr(record, name) for name, key in _JSON_KEYS.items()})
