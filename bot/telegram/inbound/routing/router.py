@@ -54,7 +54,9 @@ class Router:
     async def route(self, envelopes: Sequence[Envelope]) -> None:
         """Enqueue valid guesses for scoring, and other game updates for ``UpdateWorker``.
 
-        An update that triggers a bug is skipped, so that it can't block the others.
+        An update that triggers a bug is skipped, so that it can't block the others. However, an
+        error inside Redis, such as WRONGTYPE on a key of one chat, counts as an outage and
+        postpones the updates of all chats, because skipping them would lose them.
 
         Raises:
             Exception: If Redis or the database is unavailable. Route the whole batch again later.
