@@ -95,7 +95,7 @@ class UpdateWorker(PartitionWorkers):
             return
         envelopes = list(_read_in_order(jobs).values())
         if self._is_flooding(envelopes[0].tg_chat_id):
-            await self._delay_next_visit(jobs)
+            await self._delay_next_batch(jobs)
         try:
             await self._handle_chat(envelopes)
         except Exception:  # retry only the updates that were not handled
@@ -103,7 +103,7 @@ class UpdateWorker(PartitionWorkers):
             await lanes.complete(job for job in jobs if job.id in self._handled)
             raise
 
-    async def _delay_next_visit(self, jobs: Sequence[Job]) -> None:
+    async def _delay_next_batch(self, jobs: Sequence[Job]) -> None:
         """Throttle a chat by delaying its next batch.
 
         The delay is only set when a batch is handled, so it can't accumulate and starve the chat.
@@ -133,25 +133,26 @@ class UpdateWorker(PartitionWorkers):
             await lanes.complete(job for job in claimed if job.id in done_ids)
             raise
         await lanes.drain_by_id(job.id for job in waiting if job.id in done_ids)
+        # ``BatchWorker`` completes the claimed jobs that we don't release.
         await lanes.release(job for job in claimed if job.id not in done_ids)
 
     async def _run_admin_commands(self, commands: dict[str, Envelope]) -> AsyncIterator[str]:
         """Run commands from admins in order, and move those from non-admins to the backlog.
 
-        Yield the job ID of each command once it is done. The others must stay queued.
+        Yield the job ID of each command once it is done. The others run in the next batch.
         """
-        of_admins, of_members = await self._split_by_rights(commands)
-        # If members helped to fill the batch, an earlier command from an admin may still be queued.
-        may_be_incomplete = of_members and len(commands) == _MAX_ADMIN_COMMANDS
+        admin_job_ids, other_job_ids = await self._split_by_rights(commands)
+        # If non-admins filled the batch, an earlier command from an admin may still be queued.
+        may_be_incomplete = other_job_ids and len(commands) == _MAX_ADMIN_COMMANDS
         if not may_be_incomplete:
-            for job_id in of_admins:
+            for job_id in admin_job_ids:
                 await self._handle_once(commands[job_id])
                 # Store the idempotency key even if the command was rejected. Otherwise a
                 # redelivered /resume could end a later pause.
                 await requests.mark_processed(self._services, commands[job_id].request_id)
                 yield job_id
-        await self._move_to_backlog([commands[job_id] for job_id in of_members])
-        for job_id in of_members:
+        await self._move_to_backlog([commands[job_id] for job_id in other_job_ids])
+        for job_id in other_job_ids:
             yield job_id
 
     async def _split_by_rights(self, commands: dict[str, Envelope]) -> tuple[list[str], list[str]]:
@@ -159,8 +160,10 @@ class UpdateWorker(PartitionWorkers):
         (tg_chat_id,) = {each.tg_chat_id for each in commands.values()}
         tg_sender_ids = {each.tg_sender_id for each in commands.values()}
         non_admin_ids = await self._admins.find_non_admins(tg_chat_id, tg_sender_ids)
-        of_members = [key for key, each in commands.items() if each.tg_sender_id in non_admin_ids]
-        return [key for key in commands if key not in of_members], of_members
+        other_job_ids = [
+            key for key, each in commands.items() if each.tg_sender_id in non_admin_ids
+        ]
+        return [key for key in commands if key not in other_job_ids], other_job_ids
 
     async def _move_to_backlog(self, envelopes: Sequence[Envelope]) -> None:
         try:

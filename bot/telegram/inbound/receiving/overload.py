@@ -8,6 +8,7 @@ _FRESH_MS: Final = 1_300
 """The maximum age of a fresh message: 300 ms, plus 1 s because dates are rounded down."""
 _CATCH_UP_SPEED: Final = 2
 _CATCH_UP_SLACK_MS: Final = 2_000
+"""How far polling may fall short of that speed, because dates advance in whole seconds."""
 MAX_GAP_MS: Final = 15_000
 """After this long without a poll, another process may have caught up in the meantime."""
 
@@ -60,7 +61,7 @@ class OverloadDetector:
         """Return False if a message date shows that the delay is short, or is shrinking fast."""
         if self.behind_ms:
             self._target_ms = max(self._target_ms + _CATCH_UP_SPEED * elapsed_ms, sent_ms)
-        else:  # a new backlog starts with no slack, so it has to show that it is shrinking
+        else:  # a new backlog starts with its slack used up, so it must show that it is shrinking
             self._target_ms = sent_ms + _CATCH_UP_SLACK_MS
         is_catching_up = self._target_ms - sent_ms < _CATCH_UP_SLACK_MS
         is_fresh = 0 <= self._polled_ms - sent_ms < _FRESH_MS  # a future date shows nothing

@@ -22,7 +22,7 @@ _NEWCOMER_RATE: Final = 0.25
 class RateMeter:
     """An exponential moving average of the rate of one sender, over about ten seconds.
 
-    It restarts after a longer silence, so waiting between bursts doesn't make a sender look slow.
+    It restarts after a longer silence, so only the first text of a burst looks slow.
     """
 
     _count: float = 1
