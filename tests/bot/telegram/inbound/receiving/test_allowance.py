@@ -193,10 +193,29 @@ def test_flooding_room_is_served_and_gauge_grows_if_polling_never_catches_up() -
     assert bot.metrics.polling_behind_ms == 0
 
 
-def test_room_flooded_by_one_script_is_served_if_polling_never_catches_up() -> None:
+@pytest.mark.parametrize("round_trip_ms", [5, 100])
+def test_room_flooded_by_one_script_is_served_if_polling_never_catches_up(
+    round_trip_ms: int,
+) -> None:
+    bot = Bot(1_000, round_trip_ms)
+    bot.receive(flood(10_000, 1, accounts=1))
+    shedding_s = bot.now_s - 20 * (0.12 + round_trip_ms / 1_000)
+    assert bot.admitted["flooder"] > 2_000 + 25 * shedding_s + len(bot.delays_s) % FULL_POLL
+
+
+def test_backlog_that_shrinks_only_slowly_is_shed() -> None:
+    bot = Bot(capacity=1_000, now_s=60)
+    bot.receive(flood(450, 20))
+    assert bot.count_dropped("flooder") > 4_000
+
+
+def test_player_is_not_shed_for_a_burst_long_ago_or_two_guesses_in_one_second() -> None:
     bot = Bot(capacity=1_000, round_trip_ms=100)
-    bot.receive(flood(1_500, 8, accounts=1))
-    assert bot.admitted["flooder"] > 2_000 + 25 * (bot.now_s - 5)
+    bot.receive([Text(0, "burst", _FLOODED_CHAT, 1)] * 1_000)
+    later = (text._replace(sent_s=text.sent_s + 60) for text in flood(1_500, 5))
+    guesses = [Text(64, "player", _FLOODED_CHAT, tg_user_id) for tg_user_id in (1, 2, 2)]
+    bot.receive([Text(59, "player", _FLOODED_CHAT, 1)], later, guesses)
+    assert {text.role for text in bot.dropped} == {"flooder"}
 
 
 def test_gauge_restarts_after_a_pause_in_polling() -> None:

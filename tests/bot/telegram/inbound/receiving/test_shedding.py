@@ -209,6 +209,12 @@ async def test_flooding_chat_is_throttled_without_delaying_its_admin_or_other_ch
         await group.wait_for("paused the game")
 
 
+async def test_chat_is_no_longer_throttled_after_this_process_stops_polling(
+    shedder: Shedder, flooded: Chat
+) -> None:
+    await wait_until(lambda: not shedder.is_flooding(flooded.id), "the flag has expired")
+
+
 async def test_chat_that_keeps_flooding_is_still_served(
     services: Services, telegram: FakeTelegram, group: Chat, ben: User
 ) -> None:
