@@ -7,7 +7,7 @@ import pytest
 from sqlalchemy import Engine, event
 
 from bot.runtime.startup import open_services
-from bot.settings import load_settings
+from bot.settings import Settings
 from engine.service.core.context import Services
 from testbed.room import Room
 
@@ -16,7 +16,7 @@ from testbed.room import Room
 async def services(redis_url: str, migrated_database_url: str) -> AsyncIterator[Services]:
     """Services on an empty server and database. Rounds use a fixed random seed."""
     async with open_services(
-        load_settings(), redis_url, migrated_database_url, rng_for=random.Random
+        Settings.model_construct(), redis_url, migrated_database_url, rng_for=random.Random
     ) as opened:
         yield opened
 

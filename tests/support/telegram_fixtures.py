@@ -46,14 +46,17 @@ def run_bot(
     redis_url: str,
     migrated_database_url: str,
     monkeypatch: pytest.MonkeyPatch,
+    request: pytest.FixtureRequest,
 ) -> RunBot:
     """A context manager that runs the bot and workers in this process, like ``codemojex up``.
 
     Its arguments change settings. With ``is_bot=False``, it is like ``codemojex worker``.
     """
-    # Publishing the menus in all languages takes 60 calls.
+    # Publishing the menus in all languages takes 60 calls, and in English alone 16.
     only_english = {ENGLISH: TRANSLATIONS[ENGLISH]}
     monkeypatch.setattr("bot.telegram.client.profile.TRANSLATIONS", only_english)
+    if not request.node.get_closest_marker("publishes_menus"):
+        monkeypatch.setattr("bot.telegram.client.profile._COMMANDS_BY_SCOPE", {})
     monkeypatch.setattr("bot.telegram.inbound.receiving.update_mode._TRIAL_POLL_S", 0)
     with_fixed_seed = partial(startup.open_services, rng_for=random.Random)
     monkeypatch.setattr(startup, "open_services", with_fixed_seed)

@@ -34,20 +34,7 @@ def list_readable_by_others(folder: Path) -> list[Path]:
     return [path for path in [folder, *folder.rglob("*")] if path.lstat().st_mode & 0o077]
 
 
-async def test_data_files_are_not_readable_by_other_users(
-    telegram: FakeTelegram, tmp_path: Path
-) -> None:
-    """The database has the open round's code, and Valkey's files have the players' names."""
-    chat = telegram.private(telegram.user("Ana"))
-    async with run_up(telegram, tmp_path):
-        await chat.send(chat.owner, "/newgame")
-        await chat.wait_for("Round 1")
-        assert (tmp_path / HOME / "codemojex.sqlite").exists()
-        assert list((tmp_path / HOME).rglob("*.aof"))
-        assert list_readable_by_others(tmp_path / ".data") == []
-
-
-async def test_slow_startup_steps_are_announced_and_migrations_only_if_needed(
+async def test_startup_announces_slow_steps_migrates_once_and_keeps_its_files_private(
     telegram: FakeTelegram, tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
     for is_first_start in (True, False):
@@ -55,6 +42,9 @@ async def test_slow_startup_steps_are_announced_and_migrations_only_if_needed(
         async with run_up(telegram, tmp_path):
             await chat.send(chat.owner, "/rules")
             await chat.wait_for("The rules")
+            assert (tmp_path / HOME / "codemojex.sqlite").exists()
+            assert list((tmp_path / HOME).rglob("*.aof"))
+            assert list_readable_by_others(tmp_path / ".data") == []
         output = capfd.readouterr().out
         assert output.startswith("Connecting to Redis and checking the database")
         assert ("Creating or upgrading the database" in output) == is_first_start

@@ -61,6 +61,7 @@ async def test_profile_and_leaderboard_are_posted_in_the_chat(
     telegram.assert_clean()
 
 
+@pytest.mark.publishes_menus
 async def test_help_lists_the_commands_of_the_menu(
     telegram: FakeTelegram, run_bot: RunBot, group: Chat, ana: User
 ) -> None:

@@ -8,7 +8,7 @@ import pytest_asyncio
 from playwright.async_api import Browser
 
 from bot.runtime.startup import open_services
-from bot.settings import load_settings
+from bot.settings import Settings
 from engine.service.core.context import Services
 from testbed.browser import open_browser
 
@@ -36,6 +36,6 @@ async def browser(shared_browser: Browser) -> AsyncIterator[Browser]:
 @pytest_asyncio.fixture(loop_scope="session")
 async def services(redis_url: str, migrated_database_url: str) -> AsyncIterator[Services]:
     async with open_services(
-        load_settings(), redis_url, migrated_database_url, rng_for=random.Random
+        Settings.model_construct(), redis_url, migrated_database_url, rng_for=random.Random
     ) as opened:
         yield opened

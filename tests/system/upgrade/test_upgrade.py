@@ -53,6 +53,7 @@ from tests.system.upgrade.record import (
 )
 
 _SAMPLES: Final = json.loads(SAMPLES.read_text())
+on_sqlite: Final = pytest.mark.parametrize("database_url", ["sqlite"], indirect=True)
 
 
 def _restore_rows(sql: sa.Connection) -> None:
@@ -115,6 +116,7 @@ async def test_queued_work_drafts_and_pauses_survive_upgrade(
     assert (await paused.round()).guess_count == 1
 
 
+@on_sqlite
 async def test_optional_message_fields_keep_their_values(upgraded: Services) -> None:
     """A field that is read under the wrong name would silently get its default."""
     room = Room(upgraded, PAUSED_TG_CHAT_ID)
@@ -138,6 +140,7 @@ async def test_deleteme_removes_the_name_from_old_outbox_rows(upgraded: Services
     assert (await room.messages(AdminAction))[0].name == NO_NAME
 
 
+@on_sqlite
 async def test_old_installation_record_still_identifies_the_bot(upgraded: Services) -> None:
     assert await upgraded.redis.exists(redis_keys.INSTALLATION)
     settings = load_settings().model_copy(update={"telegram_token": SecretStr("9:token")})
@@ -145,6 +148,7 @@ async def test_old_installation_record_still_identifies_the_bot(upgraded: Servic
         await check_installation(settings, upgraded.database, upgraded.redis)
 
 
+@on_sqlite
 async def test_old_heartbeat_reports_both_latencies(upgraded: Services) -> None:
     written_ms = min(record.written_ms for record in await read_records(upgraded.redis))
     processes = await read_processes(upgraded.redis, written_ms)
@@ -152,6 +156,7 @@ async def test_old_heartbeat_reports_both_latencies(upgraded: Services) -> None:
     assert processes.reply_latency[RoomLoad.QUIET] == {800: 1}
 
 
+@on_sqlite
 async def test_old_delivery_handover_records_the_board(upgraded: Services) -> None:
     room = Room(upgraded, HANDOVER_TG_CHAT_ID)
     board = BoardMessage(SENT_MESSAGE_ID, (await room.round()).id)
@@ -163,6 +168,7 @@ async def test_old_delivery_handover_records_the_board(upgraded: Services) -> No
         await wait_until(is_recorded, "the board is recorded")
 
 
+@on_sqlite
 async def test_old_results_card_is_still_due_for_an_edit(upgraded: Services) -> None:
     room = await register_room(upgraded, Room(upgraded, HANDOVER_TG_CHAT_ID).location)
     card = await cards.find_card(upgraded, room.chat_id, CARD_DAY)

@@ -22,3 +22,11 @@ async def playing(services: Services, group: Chat) -> Room:
     room = Room(services, group.id)
     await room.post("/newgame")
     return room
+
+
+@pytest.fixture
+def chat_cap(monkeypatch: pytest.MonkeyPatch) -> int:
+    """Lower the cap on queued updates per chat. Request this fixture before ``services``."""
+    for module in ("engine.service.core.updates", "bot.telegram.inbound.routing.router"):
+        monkeypatch.setattr(f"{module}.CHAT_CAP", 300)
+    return 300

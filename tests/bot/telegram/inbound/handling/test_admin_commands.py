@@ -11,7 +11,6 @@ from engine.game.messages import AdminAction, Reason, Refusal
 from engine.service.core.context import Services
 from engine.service.core.requests import OUTBOX_CAP
 from engine.service.core.updates import (
-    CHAT_CAP,
     RESERVED_ADMIN_COMMANDS,
     SENDER_CAP,
     group_of_chat,
@@ -98,17 +97,17 @@ async def test_other_admin_commands_bypass_chat_backlog(
 
 
 async def test_admin_can_pause_while_members_flood_the_queue_with_pause_commands(
-    services: Services, inbox: Inbox, playing: Room, group: Chat
+    chat_cap: int, services: Services, inbox: Inbox, playing: Room, group: Chat
 ) -> None:
     """The admin list isn't cached yet, so every /pause in the flood is queued as urgent."""
     await stop_backlog(services, group)
-    flood = build_crowd_updates(group, "/pause", people=105, each=100)
+    flood = build_crowd_updates(group, "/pause", people=20, each=20)
     await inbox.store(flood + build_updates(group, group.owner, "/pause"))
-    assert await services.updates.count_jobs() == CHAT_CAP + 5 * RESERVED_ADMIN_COMMANDS + 1
+    assert await services.updates.count_jobs() == chat_cap + 5 * RESERVED_ADMIN_COMMANDS + 1
     await handle_urgent(services, inbox, group)
     assert await is_paused(playing)
-    assert await services.updates.count_jobs() == CHAT_CAP
-    assert read_counter(services, "rejections", bound="inbox_full") == len(flood) - CHAT_CAP
+    assert await services.updates.count_jobs() == chat_cap
+    assert read_counter(services, "rejections", bound="inbox_full") == len(flood) - chat_cap
 
 
 async def test_non_admin_commands_need_one_lookup_per_poll_and_are_not_prioritized(

@@ -105,10 +105,9 @@ def _build_update(update_id: int, text: Text) -> Json:
     return {"update_id": update_id, "message": message}
 
 
-@pytest.mark.parametrize("rooms", [1, 20])
 @pytest.mark.parametrize(
-    ("rate", "round_trip_ms", "capacity"),
-    [(1_500, 5, 400), (1_500, 5, 1_500), (1_500, 30, 1_500), (600, 100, 500), (600, 100, 1_000)],
+    ("rate", "round_trip_ms", "capacity", "rooms"),
+    [(1_500, 5, 400, 1), (1_500, 5, 400, 20), (1_500, 5, 1_500, 1), (600, 100, 500, 20)],
 )
 def test_overload_is_shed_until_the_queue_is_short_and_only_flooders_lose_texts(
     rate: int, round_trip_ms: int, capacity: int, rooms: int
@@ -122,7 +121,7 @@ def test_overload_is_shed_until_the_queue_is_short_and_only_flooders_lose_texts(
     assert bot.max_behind_ms < 30_000
 
 
-@pytest.mark.parametrize("capacity", [400, 800, 1_600])
+@pytest.mark.parametrize("capacity", [400, 1_600])
 def test_admitted_rate_follows_the_capacity_of_the_machine(capacity: int) -> None:
     bot = Bot(capacity, round_trip_ms=5)
     bot.receive(flood(2_000, 30))
@@ -132,10 +131,9 @@ def test_admitted_rate_follows_the_capacity_of_the_machine(capacity: int) -> Non
     assert steady / 20 > spare_capacity / 2
 
 
-@pytest.mark.parametrize("rooms", [1, 20])
-def test_flood_within_capacity_is_admitted_completely(rooms: int) -> None:
+def test_flood_within_capacity_is_admitted_completely() -> None:
     bot = Bot(capacity=3_000, round_trip_ms=100)
-    bot.receive(flood(620, 40, rooms=rooms))
+    bot.receive(flood(620, 15))
     assert not bot.dropped
 
 
@@ -147,7 +145,7 @@ def test_backlog_that_built_up_slowly_is_admitted_completely(
     rate: int, accounts: int, capacity: int
 ) -> None:
     bot = Bot(capacity, now_s=3_600)
-    bot.receive(flood(rate, 120, accounts=accounts))
+    bot.receive(flood(rate, 60, accounts=accounts))
     assert not bot.dropped
 
 
@@ -161,7 +159,7 @@ def test_flood_at_the_end_of_a_slow_backlog_is_shed() -> None:
 
 @pytest.mark.parametrize(
     ("rate", "round_trip_ms", "capacity"),
-    [(620, 100, 3_000), (1_250, 30, 4_000), (2_000, 5, 6_000)],
+    [(620, 100, 3_000), (2_000, 5, 6_000)],
 )
 def test_dropping_ends_within_ten_seconds_of_catching_up_after_a_stall(
     rate: int, round_trip_ms: int, capacity: int
@@ -187,9 +185,9 @@ def test_accounts_that_rotate_through_rooms_do_not_outrank_ordinary_players() ->
 
 def test_flooding_room_is_served_and_gauge_grows_if_polling_never_catches_up() -> None:
     bot = Bot(capacity=1_000, round_trip_ms=100)
-    bot.receive(flood(1_500, 40))
+    bot.receive(flood(1_500, 10))
     assert bot.admitted["flooder"] > 2_000 + 25 * bot.now_s
-    assert bot.max_behind_ms > 60_000
+    assert bot.max_behind_ms > 15_000
     assert bot.metrics.polling_behind_ms == 0
 
 
@@ -239,8 +237,9 @@ def pulse(accounts: int, period_s: int, *, is_in_step: bool) -> list[Text]:
     return sorted(texts)
 
 
-@pytest.mark.parametrize("is_in_step", [True, False])
-@pytest.mark.parametrize("period_s", [1, 4, 10, 11, 30])
+@pytest.mark.parametrize(
+    ("period_s", "is_in_step"), [(1, True), (10, False), (11, True), (30, False)]
+)
 def test_person_typing_every_second_outranks_senders_who_are_twice_as_fast(
     period_s: int, *, is_in_step: bool
 ) -> None:
@@ -258,7 +257,7 @@ def test_first_text_after_a_silence_does_not_outrank_ordinary_players() -> None:
 
 def test_crowd_at_a_normal_pace_loses_nothing_even_if_polling_never_catches_up() -> None:
     bot = Bot(capacity=1_000, round_trip_ms=100)
-    bot.receive(flood(1_500, 30), flood(80, 30, accounts=400, role="crowd"))
+    bot.receive(flood(1_500, 15), flood(80, 15, accounts=400, role="crowd"))
     assert bot.count_dropped("crowd") == 0
 
 

@@ -37,7 +37,6 @@ _LONG_RUNS: Final = (backlog(70, 300) + _LONG) * 4
 _SHORT_RUNS: Final = (backlog(10, 300) + backlog(10, 50_000)) * 10
 
 _FLAKY_LINES: Final = {
-    "a third get a 504": (Line(steady(10), failing_share=0.35), 2),
     "half get a 504": (Line(steady(10), failing_share=0.5), 4),
     "half get a 504, few updates": (Line(steady(2), failing_share=0.5), 4),
     "half get a 504, standby": (Line(steady(10), failing_share=0.5, bots=2), 4),

@@ -18,7 +18,7 @@ from engine.game.model import Account
 from engine.lanes import State
 from engine.service.core.context import Outcome, Services
 from engine.service.core.limits import SCORING_BATCH
-from engine.service.core.updates import CHAT_CAP, REFUSED_GUESSES_CAP, SENDER_CAP, group_of_chat
+from engine.service.core.updates import REFUSED_GUESSES_CAP, SENDER_CAP, group_of_chat
 from engine.service.operators.actions import drain_updates, set_room_limits
 from engine.service.play.rounds import end_due_rounds
 from engine.service.privacy import accept_deletion
@@ -245,18 +245,18 @@ async def test_concurrent_button_guesses_from_1000_players_are_all_accepted(
 
 
 async def test_updates_over_the_per_chat_cap_are_rejected(
-    services: Services, inbox: Inbox, playing: Room, group: Chat, ana: User
+    chat_cap: int, services: Services, inbox: Inbox, playing: Room, group: Chat, *, ana: User
 ) -> None:
-    await inbox.store(build_crowd_updates(group, "/top", people=10, each=700))
-    await inbox.store(build_crowd_updates(group, "/top", people=10, each=301))
+    await inbox.store(build_crowd_updates(group, "/top", people=10, each=20))
+    await inbox.store(build_crowd_updates(group, "/top", people=10, each=11))
     await inbox.store(build_updates(group, ana, "/top", 5))
-    assert await services.updates.count_jobs() == CHAT_CAP
+    assert await services.updates.count_jobs() == chat_cap
     assert read_counter(services, "rejections", bound="inbox_full") == 15
 
     await group.send_service(ana, {"left_chat_member": ana.to_dict()})
     await group.set_status(group.telegram.bot, "kicked")
     await inbox.store(await group.telegram.updates.poll(0, 100, 0))
-    assert await drain_updates(services, OLGA, (await playing.round()).room_id) == CHAT_CAP
+    assert await drain_updates(services, OLGA, (await playing.round()).room_id) == chat_cap
     assert await services.updates.count_jobs() == 2, "membership changes pass, and stay"
 
 
