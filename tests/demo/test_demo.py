@@ -26,6 +26,8 @@ from testbed.waiting import wait_until
 from tests.bot.web.miniapp.axe import check_with_axe
 from tests.demo.running import LAPTOP, PHONE, guess_in_miniapp, press, run_demo, send, start_demo
 
+pytestmark = pytest.mark.slow
+
 _KEEP_TOASTS: Final = """() => {
     const schedule = setTimeout;
     window.setTimeout = (callback, ms) => ms < 3000 && schedule(callback, ms);
@@ -197,7 +199,6 @@ async def test_demo_blocks_cross_site_requests_and_exits_when_bot_dies(
     assert "demo: the bot has stopped" in read_errors(capfd)
 
 
-@pytest.mark.slow
 @pytest.mark.real_calendar
 async def test_visitor_can_play_and_find_the_room_with_the_suggested_command(
     tmp_path: Path,
@@ -210,7 +211,6 @@ async def test_visitor_can_play_and_find_the_room_with_the_suggested_command(
         await check_printed_command_finds_the_room(demo.operator_command, tmp_path)
 
 
-@pytest.mark.slow
 async def test_long_chat_stays_in_order_when_a_board_is_deleted(page: Page) -> None:
     chat = page.get_by_role("log")
     for number in range(_SHOWN_MESSAGES):
@@ -229,7 +229,6 @@ async def test_long_chat_stays_in_order_when_a_board_is_deleted(page: Page) -> N
     assert ids == sorted(ids, key=int)
 
 
-@pytest.mark.slow
 @pytest.mark.real_calendar
 async def test_following_the_hints_logs_no_warning(
     tmp_path: Path, capfd: pytest.CaptureFixture[str]
@@ -249,7 +248,6 @@ async def test_following_the_hints_logs_no_warning(
     assert read_errors(capfd) == "Starting the bot ...\n"
 
 
-@pytest.mark.slow
 async def test_my_guesses_popup_shows_one_guess_per_line(page: Page) -> None:
     emoji = await page.locator("#emoji button").all_text_contents()
     for each in emoji[:3]:
@@ -264,7 +262,6 @@ async def test_my_guesses_popup_shows_one_guess_per_line(page: Page) -> None:
 
 
 @pytest.mark.provokes_bug
-@pytest.mark.slow
 async def test_demo_bot_exception_is_shown_with_its_message(
     tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -299,7 +296,6 @@ async def check_results_replace_illustrations(page: Page, remaining: list[str]) 
     assert await page.evaluate(_READ_OVERFLOW) == [0, 0]
 
 
-@pytest.mark.slow
 async def test_flood_delays_visitor_guess_with_fifo_but_not_with_fair_queue(
     page: Page,
 ) -> None:
@@ -329,7 +325,6 @@ async def test_flood_delays_visitor_guess_with_fifo_but_not_with_fair_queue(
     assert len(str(points).split()) > 4  # sampled before the page was open
 
 
-@pytest.mark.slow
 async def test_ctrl_c_cleans_up_while_the_bot_is_starting(
     tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:

@@ -49,6 +49,7 @@ async def test_round_opens_even_if_the_simulator_stalls(
         assert await room.guess()
 
 
+@pytest.mark.slow
 async def test_observer_sees_the_topics_whose_rounds_open_late(
     telegram: FakeTelegram, run_bot: RunBot, redis_url: str, migrated_database_url: str
 ) -> None:

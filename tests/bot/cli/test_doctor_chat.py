@@ -32,6 +32,7 @@ def check(telegram: FakeTelegram) -> Check:
     return run
 
 
+@pytest.mark.slow
 async def test_chat_check_sends_edits_and_deletes_a_board_without_affecting_the_game(
     telegram: FakeTelegram,
     run_bot: RunBot,

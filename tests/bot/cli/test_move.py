@@ -41,7 +41,10 @@ from tests.engine.service.daily.playing import play, private_chat
 from tests.engine.service.deleting import finish_deletions, press_delete
 from tests.support.services import bury_all, claim, contents
 
-pytestmark = pytest.mark.parametrize("database_url", ["postgres"], indirect=True)
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.parametrize("database_url", ["postgres"], indirect=True),
+]
 
 EMBEDDED: Final = {"REDIS_URL": "", "DATABASE_URL": ""}
 Run = Callable[..., Awaitable[program.Done]]
@@ -187,7 +190,6 @@ async def test_move_to_postgres_preserves_all_rows_guesses_updates_and_messages(
 
 
 @pytest.mark.usefixtures("backup")
-@pytest.mark.slow
 async def test_live_backup_restores_into_a_cluster_and_reposts_boards(
     codemojex: Run, tmp_path: Path, database_url: str
 ) -> None:
@@ -236,7 +238,6 @@ async def test_bad_file_or_setting_is_rejected_before_anything_is_written(
     assert not list(backup.parent.glob("*.restoring"))
 
 
-@pytest.mark.slow
 async def test_only_an_unfinished_restore_is_overwritten(
     codemojex: Run, backup: Path, redis: Redis, postgres: PostgresServer
 ) -> None:
@@ -260,7 +261,6 @@ async def test_only_an_unfinished_restore_is_overwritten(
     assert not await redis.exists(redis_keys.RESTORE)
 
 
-@pytest.mark.slow
 async def test_interrupted_restore_blocks_startup_until_it_is_rerun(
     codemojex: Run, backup: Path, redis: Redis, redis_url: str, database_url: str
 ) -> None:
@@ -286,7 +286,6 @@ async def test_interrupted_restore_blocks_startup_until_it_is_rerun(
 
 @pytest.mark.parametrize("lost_key", [redis_keys.RESTORE, "emq:{cm}:jobs"])
 @pytest.mark.usefixtures("backup")
-@pytest.mark.slow
 async def test_restore_commits_nothing_if_redis_loses_keys_meanwhile(
     codemojex: Run, redis: Redis, database_url: str, lost_key: str
 ) -> None:

@@ -34,6 +34,7 @@ async def test_startup_fails_if_the_operator_never_started_the_bot(
     assert "send /start to @codemojex_bot" in line
 
 
+@pytest.mark.slow
 async def test_embedded_valkey_exit_raises_an_alert_that_resolves_after_restart(
     program_server: Popen[str],
     telegram: FakeTelegram,

@@ -16,6 +16,8 @@ from testbed.rounds import list_keys
 from testbed.waiting import wait_until
 from tests.bot.running import HOME
 
+pytestmark = pytest.mark.slow
+
 
 @asynccontextmanager
 async def run_up(telegram: FakeTelegram, folder: Path) -> AsyncIterator[Process]:
@@ -51,7 +53,6 @@ async def test_startup_announces_slow_steps_migrates_once_and_keeps_its_files_pr
         assert "Connecting to Telegram" in output
 
 
-@pytest.mark.slow
 async def test_killed_process_resumes_without_lost_or_duplicate_guesses(
     telegram: FakeTelegram, tmp_path: Path
 ) -> None:

@@ -34,6 +34,7 @@ def test_malformed_url_is_rejected(url: str, monkeypatch: pytest.MonkeyPatch) ->
     assert "s3cret" not in str(raised.value)
 
 
+@pytest.mark.slow
 async def test_error_identifies_invalid_part_of_the_url(tmp_path: Path) -> None:
     async with run_sentinels(tmp_path) as servers:
         advice_by_url = {

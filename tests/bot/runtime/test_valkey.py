@@ -72,6 +72,7 @@ async def read_keys(server: EmbeddedValkey) -> set[bytes]:
         return set(cast("list[bytes]", await client.keys()))
 
 
+@pytest.mark.slow
 async def test_acknowledged_writes_survive_sigkill_under_load(
     tmp_path: Path,
 ) -> None:
@@ -157,6 +158,7 @@ def test_startup_fails_on_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPa
         EmbeddedValkey(tmp_path).__enter__()
 
 
+@pytest.mark.slow
 async def test_server_exits_when_its_parent_is_killed(
     tmp_path: Path, owner: subprocess.Popen[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -174,6 +176,7 @@ async def test_server_exits_when_its_parent_is_killed(
     assert find_running_valkey(tmp_path) is None
 
 
+@pytest.mark.slow
 def test_data_directory_cannot_be_used_by_two_servers(
     tmp_path: Path, owner: subprocess.Popen[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 
 import asyncpg
+import pytest
 from pydantic import SecretStr
 from sqlalchemy import make_url
 
@@ -16,6 +17,7 @@ from tests.bot.running import RunBot
 from tests.support.databases import on_postgres
 
 
+@pytest.mark.slow
 @on_postgres
 async def test_guess_gets_a_reply_even_if_a_dead_connection_holds_the_round_lock(
     run_bot: RunBot, postgres: PostgresServer, migrated_database_url: str, group: Chat, ana: User

@@ -21,6 +21,7 @@ from tests.support.databases import on_postgres
 pytestmark = on_postgres
 
 
+@pytest.mark.slow
 async def test_deleted_player_leaves_no_trace_in_sql_or_redis(
     telegram: FakeTelegram,
     run_bot: RunBot,

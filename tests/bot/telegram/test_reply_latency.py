@@ -74,6 +74,7 @@ async def test_reply_is_labeled_backlogged_only_while_chat_is_rate_limited(
     assert await count_answers(redis) == {"backlogged": 1, "quiet": 1}
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("stopped_clock")
 async def test_replies_are_labeled_quiet_when_telegram_rate_limits_all_chats(
     telegram: FakeTelegram, run_bot: RunBot, redis: Redis, ana: User

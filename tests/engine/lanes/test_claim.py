@@ -43,6 +43,7 @@ async def _measure(lanes: Lanes, redis: Redis, free: int, blocked: int) -> list[
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_exclusive", [False, True])
 async def test_command_count_does_not_depend_on_the_number_of_groups(
     redis: Redis, *, is_exclusive: bool

@@ -78,6 +78,7 @@ async def test_released_jobs_keep_their_queue_positions(lanes: Lanes) -> None:
     assert [it.id for it in again] == [it.id for it in claimed]
 
 
+@pytest.mark.slow
 async def test_no_job_is_claimed_twice_by_forty_claimers(lanes: Lanes) -> None:
     await lanes.enqueue_many(
         [Submission(room(number % 100), job(number), b"") for number in range(3_000)]

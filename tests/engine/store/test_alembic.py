@@ -135,6 +135,7 @@ async def test_common_alembic_commands_work_without_setup(project: Path) -> None
     assert (project / HOME / SQLITE_FILE).exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "advice"),
     [("downgrade -1", "restore a backup"), ("upgrade head --sql", "without --sql")],
@@ -148,6 +149,7 @@ async def test_unsupported_command_prints_one_line_hint(
     assert advice in line
 
 
+@pytest.mark.slow
 async def test_unusable_database_is_reported_in_one_line(project: Path) -> None:
     result = await try_alembic(project, "current", f"sqlite:///{project}/pyproject.toml")
     (line,) = result.output.splitlines()

@@ -110,6 +110,7 @@ def test_colons_in_socket_path_or_ipv6_address_are_not_parsed_as_port(host: str)
     assert parse_database_url(f"postgresql://ana@/name?host={host}").query["host"] == host
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("database_url", ["postgres"], indirect=True)
 async def test_upgrade_waits_for_a_long_migration_of_another_process(database_url: str) -> None:
     database = Database(database_url)

@@ -128,6 +128,7 @@ async def test_optional_message_fields_keep_their_values(upgraded: Services) -> 
     assert any(update.updates_keyboard for update in await room.messages(BoardUpdate))
 
 
+@pytest.mark.slow
 async def test_deleteme_removes_the_name_from_old_outbox_rows(upgraded: Services) -> None:
     room = Room(upgraded, PAUSED_TG_CHAT_ID)
     await press_delete(room, ANA)

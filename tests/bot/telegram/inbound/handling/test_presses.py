@@ -225,6 +225,7 @@ async def test_two_players_press_concurrently_at_every_board_size(
     group.telegram.assert_clean()
 
 
+@pytest.mark.slow
 async def test_button_guesses_from_many_players_stay_within_rate_limits(
     telegram: FakeTelegram, bot: Settings, group: Chat, ana: User
 ) -> None:

@@ -105,6 +105,7 @@ def _build_update(update_id: int, text: Text) -> Json:
     return {"update_id": update_id, "message": message}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rate", "round_trip_ms", "capacity", "rooms"),
     [(1_500, 5, 400, 1), (1_500, 5, 400, 20), (1_500, 5, 1_500, 1), (600, 100, 500, 20)],
@@ -121,6 +122,7 @@ def test_overload_is_shed_until_the_queue_is_short_and_only_flooders_lose_texts(
     assert bot.max_behind_ms < 30_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("capacity", [400, 1_600])
 def test_admitted_rate_follows_the_capacity_of_the_machine(capacity: int) -> None:
     bot = Bot(capacity, round_trip_ms=5)
@@ -149,6 +151,7 @@ def test_backlog_that_built_up_slowly_is_admitted_completely(
     assert not bot.dropped
 
 
+@pytest.mark.slow
 def test_flood_at_the_end_of_a_slow_backlog_is_shed() -> None:
     bot = Bot(capacity=1_000, now_s=300)
     later = (text._replace(sent_s=text.sent_s + 300) for text in flood(1_500, 60))
@@ -157,6 +160,7 @@ def test_flood_at_the_end_of_a_slow_backlog_is_shed() -> None:
     assert bot.find_max_delay_s(since_s=355) < 0.7
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rate", "round_trip_ms", "capacity"),
     [(620, 100, 3_000), (2_000, 5, 6_000)],
@@ -169,12 +173,14 @@ def test_dropping_ends_within_ten_seconds_of_catching_up_after_a_stall(
     assert 0 < bot.dropped[-1].sent_s < bot.caught_up_s[0] + 10
 
 
+@pytest.mark.slow
 def test_script_is_shed_even_if_the_total_traffic_is_light() -> None:
     bot = Bot(capacity=150)
     bot.receive(flood(240, 60, accounts=1))
     assert bot.dropped
 
 
+@pytest.mark.slow
 def test_accounts_that_rotate_through_rooms_do_not_outrank_ordinary_players() -> None:
     bot = Bot(capacity=500)
     texts = enumerate(flood(1_200, 30, accounts=200))
@@ -237,6 +243,7 @@ def pulse(accounts: int, period_s: int, *, is_in_step: bool) -> list[Text]:
     return sorted(texts)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("period_s", "is_in_step"), [(1, True), (10, False), (11, True), (30, False)]
 )
@@ -249,18 +256,21 @@ def test_person_typing_every_second_outranks_senders_who_are_twice_as_fast(
     assert bot.count_dropped("person") <= 6
 
 
+@pytest.mark.slow
 def test_first_text_after_a_silence_does_not_outrank_ordinary_players() -> None:
     bot = Bot(capacity=400)
     bot.receive(pulse(1_500, 12, is_in_step=False), play("fast", 5, 2, 60))
     assert bot.count_dropped("fast") == 0
 
 
+@pytest.mark.slow
 def test_crowd_at_a_normal_pace_loses_nothing_even_if_polling_never_catches_up() -> None:
     bot = Bot(capacity=1_000, round_trip_ms=100)
     bot.receive(flood(1_500, 15), flood(80, 15, accounts=400, role="crowd"))
     assert bot.count_dropped("crowd") == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("accounts", [MAX_KEYS + 1, 10**6], ids=["evicted", "fresh"])
 def test_unknown_accounts_get_no_free_texts_and_use_bounded_memory(accounts: int) -> None:
     bot = Bot(capacity=500)

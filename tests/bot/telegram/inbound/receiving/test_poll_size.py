@@ -64,6 +64,7 @@ _THIN_LINES: Final = {
 """Network profiles, each with its threshold for maximum latency in seconds."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("line", "bound_s"), _FLAKY_LINES.values(), ids=_FLAKY_LINES)
 def test_median_polling_latency_is_bounded_on_flaky_connection(line: Line, bound_s: int) -> None:
     seeds = range(3 if line.failing_share else 1)

@@ -88,6 +88,7 @@ async def test_poll_size_recovers_without_waiting_for_new_updates(
     assert all(wait_s == 0 for _, wait_s in growing)
 
 
+@pytest.mark.slow
 async def test_new_process_handles_pending_updates(
     telegram: FakeTelegram, run_bot: RunBot, group: Chat, ana: User
 ) -> None:
@@ -102,6 +103,7 @@ async def test_new_process_handles_pending_updates(
     telegram.assert_clean()
 
 
+@pytest.mark.slow
 async def test_restart_does_not_repeat_handled_updates(
     telegram: FakeTelegram, run_bot: RunBot, group: Chat, ana: User, ben: User
 ) -> None:

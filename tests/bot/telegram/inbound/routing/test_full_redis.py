@@ -1,5 +1,6 @@
 """At ``maxmemory``, new work is rejected but queued work doesn't get stuck."""
 
+import pytest
 from redis.asyncio import Redis
 
 from bot.telegram.client.admins import ChatAdmins
@@ -37,6 +38,7 @@ async def test_process_starts_and_scores_backlog_when_redis_is_out_of_memory(
         await wait_until(playing.is_over, "the guess is scored")
 
 
+@pytest.mark.slow
 async def test_queued_button_presses_are_dropped_to_free_redis_memory_for_other_chats(
     redis: Redis, run_bot: RunBot, inbox: Inbox, playing: Room, group: Chat, *, ben: User
 ) -> None:
@@ -80,6 +82,7 @@ async def test_draft_is_marked_as_sent_when_redis_is_full(redis: Redis, playing:
     assert state.is_sent
 
 
+@pytest.mark.slow
 async def test_room_with_custom_limits_can_be_paused_when_redis_and_outbox_are_full(
     redis: Redis, inbox: Inbox, playing: Room, group: Chat
 ) -> None:

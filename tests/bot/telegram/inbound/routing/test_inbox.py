@@ -365,6 +365,7 @@ async def test_account_deletion_removes_queued_updates_in_all_chats(
     assert b"Ana" in left.payload
 
 
+@pytest.mark.slow
 @on_postgres
 async def test_updates_are_not_acknowledged_during_database_outage(
     services: Services, telegram: FakeTelegram, postgres: PostgresServer, migrated_database_url: str

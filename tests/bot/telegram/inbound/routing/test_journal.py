@@ -76,6 +76,7 @@ def list_message_ids(updates: Sequence[Json]) -> list[int]:
     return [update["message"]["message_id"] for update in updates]
 
 
+@pytest.mark.slow
 @on_postgres
 async def test_only_one_batch_is_acknowledged_while_routing_is_blocked(
     run_bot: RunBot, services: Services, playing: Room, group: Chat, telegram: FakeTelegram
@@ -149,6 +150,7 @@ async def test_restarted_bot_routes_saved_batch_once_and_before_newer_updates(
     assert await list_scored(services) == [*list_message_ids(batch), newer.id]
 
 
+@pytest.mark.slow
 async def test_leader_replays_the_journal_each_time_it_regains_the_lock(
     run_bot: RunBot, services: Services, redis_url: str, batch: list[Json], telegram: FakeTelegram
 ) -> None:
