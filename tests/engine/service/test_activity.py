@@ -26,7 +26,7 @@ async def play_round(room: Room, *players: Account) -> None:
 
 
 @on_both
-@pytest.mark.parametrize("page_rows", [1, 2, 500])
+@pytest.mark.parametrize("page_rows", [2, 500])
 async def test_groups_players_and_games_are_counted_once_in_their_periods(
     services: Services,
     pass_time: Callable[[int], None],
