@@ -15,7 +15,7 @@ from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile
 
 from bot.errors import ProgramError
 from bot.runtime import redis_dump, valkey
-from bot.runtime.startup import SQLITE_FILE
+from bot.runtime.startup import SQLITE_FILE, connect_database
 from bot.settings import Settings
 from engine.lanes.clients import connect
 from engine.store.sqlite import find_damage
@@ -58,6 +58,7 @@ def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) 
 
     Raises:
         ProgramError: If the database is corrupt.
+        WrongSchemaError: If it is too old, because no version could restore that backup.
     """
     original = settings.data_dir / SQLITE_FILE
     damage = find_damage(original)
@@ -66,6 +67,7 @@ def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) 
             f"backup failed: {original} is damaged ({damage}); keep your existing backups and "
             "restore the latest one"
         )
+    asyncio.run(_refuse_old_schema(original))
     # Save the queue first. Scoring moves guesses from the queue to the database, so the opposite
     # order could miss a guess in both copies.
     job_count = _save_keys(settings, redis_url, folder)
@@ -82,6 +84,11 @@ def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) 
         output.flush()
         os.fsync(output.fileno())
     return file
+
+
+async def _refuse_old_schema(file: Path) -> None:
+    async with connect_database(f"sqlite:///{file}"):
+        pass  # connecting checks the revision
 
 
 def _save_keys(settings: Settings, redis_url: str, folder: Path) -> int:
