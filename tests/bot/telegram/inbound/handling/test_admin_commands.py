@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 import pytest
 from redis.asyncio import Redis
+from sqlalchemy import text
 
 from bot.telegram.client.api import HANDLER_TIMEOUT_S, Json
 from bot.telegram.inbound.routing.inbox import Inbox
@@ -30,6 +31,7 @@ from tests.bot.telegram.inbound.entry import (
     open_inbox,
     read_counter,
 )
+from tests.support.databases import on_postgres
 
 
 async def build_commands(chat: Chat, user: User, *commands: str) -> list[Json]:
@@ -196,6 +198,31 @@ async def test_commands_run_in_order_after_one_failed_lookup(
     group.telegram.faults.append(Fault("getChatAdministrators", status=500))
     updates = await build_commands(group, group.owner, "/pause", "/resume")
     await deliver_to_new_bot(services, group, updates)
+    assert await list_changes(playing) == ["paused", "resumed"]
+
+
+@on_postgres
+async def test_only_unfinished_commands_are_retried_after_a_database_error(
+    services: Services, inbox: Inbox, playing: Room, group: Chat
+) -> None:
+    fail = "CREATE FUNCTION fail() RETURNS trigger AS 'BEGIN RAISE disk_full; END' LANGUAGE plpgsql"
+    fail_resume = (
+        "CREATE TRIGGER fail BEFORE UPDATE ON rooms FOR EACH ROW "
+        "WHEN (OLD.paused_by_chat AND NOT NEW.paused_by_chat) EXECUTE FUNCTION fail()"
+    )
+
+    async def is_one_command_left() -> bool:
+        return await services.updates.count_jobs() == 1
+
+    async with services.database.transaction() as sql:
+        await sql.execute(text(fail))
+        await sql.execute(text(fail_resume))
+    await inbox.store(await build_commands(group, group.owner, "/pause", "/resume"))
+    async with handling(inbox):
+        await wait_until(is_one_command_left, "only /resume is left")
+    async with services.database.transaction() as sql:
+        await sql.execute(text("DROP FUNCTION fail CASCADE"))
+    await handle_urgent(services, inbox, group)
     assert await list_changes(playing) == ["paused", "resumed"]
 
 
