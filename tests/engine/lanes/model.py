@@ -354,7 +354,9 @@ class Model:
             return False
         waiting.remove(entry)
         turns = self.state.turns[group]
-        turns[f"{lane}:{entry[0]:.0f}"] = 1
+        turn, _ = entry
+        turns[lane] = max(turns[lane], turn)  # a requeued job can share a turn that was reclaimed
+        turns[f"{lane}:{turn:.0f}"] = 1
         while turns.pop(f"{lane}:{turns[lane]:.0f}", None):
             turns[lane] -= 1
         return True
