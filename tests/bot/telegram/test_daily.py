@@ -70,6 +70,7 @@ async def test_non_member_result_does_not_count_in_public_group(
     assert "Ben" not in (await group.wait_for("a new code every day", 2)).text
 
 
+@pytest.mark.usefixtures("no_chat_limits")
 async def test_daily_result_mentions_utc_and_prompts_for_time_zone_if_unset(
     telegram: FakeTelegram, bot: Settings, group: Chat, ben: User
 ) -> None:
@@ -88,6 +89,7 @@ async def test_daily_result_mentions_utc_and_prompts_for_time_zone_if_unset(
     assert "🕒 Time zone" not in result.labels
 
 
+@pytest.mark.usefixtures("no_chat_limits")
 async def test_losing_player_sees_code_and_can_verify_it_after_puzzle_closes(
     telegram: FakeTelegram, bot: Settings, ben: User
 ) -> None:

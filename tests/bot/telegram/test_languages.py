@@ -48,7 +48,7 @@ async def test_group_uses_the_admin_language_and_toasts_use_the_player_language(
     await group.wait_for("Код разгадан!")
 
 
-@pytest.mark.usefixtures("bot")
+@pytest.mark.usefixtures("no_chat_limits", "bot")
 async def test_player_language_setting_applies_to_toasts_in_all_chats(
     telegram: FakeTelegram, group: Chat
 ) -> None:
@@ -66,6 +66,7 @@ async def test_player_language_setting_applies_to_toasts_in_all_chats(
     assert await read_toast(group, ana, "Guess") == "Ketuk 4 emoji dulu"
 
 
+@pytest.mark.usefixtures("no_chat_limits")
 async def test_update_without_a_language_gets_the_last_known_one(
     telegram: FakeTelegram, run_bot: RunBot
 ) -> None:
@@ -84,6 +85,7 @@ async def test_update_without_a_language_gets_the_last_known_one(
         assert await read_toast(group, without_language, "Guess") == "Сначала выбери 4 эмодзи"
 
 
+@pytest.mark.usefixtures("no_chat_limits")
 async def test_language_change_applies_to_button_presses_immediately(
     telegram: FakeTelegram, bot: Settings, group: Chat, ana: User
 ) -> None:

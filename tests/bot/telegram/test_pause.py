@@ -11,7 +11,7 @@ from testbed.waiting import wait_until
 from tests.bot.running import RunBot
 from tests.bot.telegram.guessing import choose, open_menu
 
-pytestmark = pytest.mark.usefixtures("large_burst", "no_chat_limits")
+pytestmark = pytest.mark.usefixtures("no_chat_limits")
 
 
 async def test_paused_board_hides_deadline_and_is_reposted_with_buttons_on_resume(

@@ -44,6 +44,7 @@ async def test_older_server_causes_no_warning_if_privacy_mode_is_already_off(
     assert not telegram.calls["setMySettings", 404]
 
 
+@pytest.mark.usefixtures("no_chat_limits")
 async def test_profile_and_leaderboard_are_posted_in_the_chat(
     telegram: FakeTelegram, run_bot: RunBot, group: Chat, ana: User
 ) -> None:

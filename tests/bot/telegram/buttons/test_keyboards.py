@@ -57,7 +57,7 @@ async def test_merged_replies_keep_all_their_buttons(
     assert private.sent[-1].message.labels == ["Delete my data", "▶ Play", "The rules"]
 
 
-@pytest.mark.usefixtures("large_burst", "no_chat_limits")
+@pytest.mark.usefixtures("no_chat_limits")
 async def test_round_over_buttons_lead_to_an_easier_or_harder_round_in_one_row(
     bot: Settings, group: Chat, ana: User
 ) -> None:
@@ -73,6 +73,7 @@ async def test_round_over_buttons_lead_to_an_easier_or_harder_round_in_one_row(
     assert over.labels == ["▶ Next round"]
 
 
+@pytest.mark.usefixtures("no_chat_limits")
 async def test_add_to_group_button_appears_on_welcome_and_private_results(
     telegram: FakeTelegram, bot: Settings, ana: User
 ) -> None:

@@ -292,6 +292,7 @@ async def test_rules_popup_is_shown_only_to_the_user_who_requested_it(
     group.telegram.assert_clean()
 
 
+@pytest.mark.usefixtures("no_chat_limits")
 @pytest.mark.parametrize("is_typed", [False, True], ids=["tapped", "typed"])
 async def test_board_shows_hints_after_third_miss(
     bot: Settings, group: Chat, ana: User, ben: User, *, is_typed: bool
@@ -329,6 +330,7 @@ async def test_my_guesses_popup_starts_with_latest_guess_and_uses_separators(
     assert lines[-1].endswith("%")
 
 
+@pytest.mark.usefixtures("no_chat_limits")
 async def test_commitment_is_shown_during_round_and_verifiable_afterwards(
     telegram: FakeTelegram, bot: Settings, group: Chat, ana: User, ben: User
 ) -> None:

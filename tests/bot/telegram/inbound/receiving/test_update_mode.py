@@ -196,9 +196,14 @@ async def test_bot_exits_if_another_installation_sets_a_webhook(
 
 
 async def test_poller_resets_its_offset_after_standing_by_for_a_webhook(
-    services: Services, telegram: FakeTelegram, other_program: Bot, group: Chat
+    services: Services,
+    telegram: FakeTelegram,
+    other_program: Bot,
+    group: Chat,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """After a quiet week, Telegram's new update IDs may be lower than an old offset."""
+    monkeypatch.setattr("bot.telegram.inbound.receiving.polling._POLL_S", 1)
     offsets = []
 
     def record_offset(call: Call) -> None:
