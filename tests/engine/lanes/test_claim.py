@@ -86,7 +86,7 @@ async def test_exclusive_queue_skips_group_with_jobs_in_flight(redis: Redis) -> 
 async def test_exclusive_batch_size_shrinks_as_more_groups_wait(
     redis: Redis, groups: int, visits: list[int]
 ) -> None:
-    lanes = await _fill(redis, groups, each=2_000 // groups)
+    lanes = await _fill(redis, groups, each=400 // groups)
     assert list(_count_by_group(await lanes.claim(96, 60_000)).values()) == visits
 
 

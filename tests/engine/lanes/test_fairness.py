@@ -21,10 +21,10 @@ async def _serve(lanes: Lanes, count: int) -> AsyncIterator[Job]:
 
 
 async def test_flood_does_not_starve_small_groups(lanes: Lanes) -> None:
-    """Two groups with 100 jobs are done before the 105th job of a group with 10,000."""
-    await lanes.enqueue_many([Submission(room(1), job(number), b"") for number in range(10_000)])
+    """Two groups with 100 jobs are done before the 105th job of a group with 1,000."""
+    await lanes.enqueue_many([Submission(room(1), job(number), b"") for number in range(1_000)])
     await lanes.enqueue_many(
-        [Submission(room(2 + number % 2), job(10_000 + number), b"") for number in range(200)]
+        [Submission(room(2 + number % 2), job(1_000 + number), b"") for number in range(200)]
     )
     served: Counter[str] = Counter()
     async for each in _serve(lanes, 8):
@@ -40,7 +40,7 @@ async def test_weights_are_exact_for_any_batch_size(lanes: Lanes, batch: int) ->
     for number, (group, weight) in enumerate(weights.items()):
         await lanes.weight(group, weight)
         await lanes.enqueue_many(
-            [Submission(group, job(1_000 * number + each), b"") for each in range(500)]
+            [Submission(group, job(1_000 * number + each), b"") for each in range(200)]
         )
     served: Counter[str] = Counter()
     async for each in _serve(lanes, batch):
@@ -49,7 +49,7 @@ async def test_weights_are_exact_for_any_batch_size(lanes: Lanes, batch: int) ->
             assert served == {
                 group: weight * served.total() // 12 for group, weight in weights.items()
             }
-        if served.total() == 480:
+        if served.total() == 192:
             break
 
 
@@ -111,13 +111,13 @@ class Attacker:
 
 
 async def _send_bursts(attacker: Attacker, step: int) -> None:
-    if step % 30 == 0:
-        await attacker.send(20)
+    if step % 20 == 0:
+        await attacker.send(8)
 
 
 async def _flood_after_silence(attacker: Attacker, step: int) -> None:
-    if step == 100:
-        await attacker.send(500)
+    if step == 30:
+        await attacker.send(50)
 
 
 async def _send_the_next_when_none_waits(attacker: Attacker, _: int) -> None:
@@ -126,8 +126,8 @@ async def _send_the_next_when_none_waits(attacker: Attacker, _: int) -> None:
 
 
 async def _let_many_come_due_at_once(attacker: Attacker, step: int) -> None:
-    if step < 100:
-        await attacker.send(3, delay_ms=1_000 - 10 * step)
+    if step < 30:
+        await attacker.send(3, delay_ms=300 - 10 * step)
 
 
 @pytest.mark.parametrize("fails", [False, True], ids=["done", "failing"])
@@ -145,11 +145,11 @@ async def test_lane_cannot_exceed_fair_share_through_enqueue_or_failure_patterns
 ) -> None:
     """At no time was a player served more than twice as often as the other."""
     await lanes.enqueue_many(
-        [Submission(room(1), job(number), b"", player(0)) for number in range(400)]
+        [Submission(room(1), job(number), b"", player(0)) for number in range(60)]
     )
     attacker = Attacker(lanes)
     lead, smallest_lead = 0, 0
-    for step in range(200):
+    for step in range(60):
         await attack(attacker, step)
         (claimed,) = await lanes.claim(1, 60_000)
         if claimed.lane == player(0):

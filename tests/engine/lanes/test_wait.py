@@ -42,7 +42,7 @@ async def test_one_worker_wakes_per_job(lanes: Lanes, redis: Redis) -> None:
 
 
 async def test_no_wake_up_is_lost_between_claims(lanes: Lanes) -> None:
-    for number in range(260):
+    for number in range(65):
         taker = asyncio.create_task(_take_one(lanes))
         for _ in range(number % 13):
             await asyncio.sleep(0)

@@ -30,3 +30,10 @@ def chat_cap(monkeypatch: pytest.MonkeyPatch) -> int:
     for module in ("engine.service.core.updates", "bot.telegram.inbound.routing.router"):
         monkeypatch.setattr(f"{module}.CHAT_CAP", 300)
     return 300
+
+
+@pytest.fixture
+def sender_cap(monkeypatch: pytest.MonkeyPatch) -> int:
+    """Lower the cap on queued updates per sender. Request this fixture before ``services``."""
+    monkeypatch.setattr("engine.service.core.updates.SENDER_CAP", 50)
+    return 50

@@ -10,10 +10,8 @@ from bot.telegram.client.api import HANDLER_TIMEOUT_S, Json
 from bot.telegram.inbound.routing.inbox import Inbox
 from engine.game.messages import AdminAction, Reason, Refusal
 from engine.service.core.context import Services
-from engine.service.core.requests import OUTBOX_CAP
 from engine.service.core.updates import (
     RESERVED_ADMIN_COMMANDS,
-    SENDER_CAP,
     group_of_chat,
     urgent_group_of_chat,
 )
@@ -73,17 +71,24 @@ async def deliver_to_new_bot(services: Services, chat: Chat, updates: Sequence[J
 
 @pytest.mark.parametrize("command", ["/pause", "press c:pause:on"])
 async def test_pause_bypasses_chat_backlog_only_when_sent_by_an_admin(
-    services: Services, inbox: Inbox, playing: Room, group: Chat, ben: User, *, command: str
+    sender_cap: int,
+    services: Services,
+    inbox: Inbox,
+    playing: Room,
+    group: Chat,
+    *,
+    ben: User,
+    command: str,
 ) -> None:
     await stop_backlog(services, group)
-    await inbox.store(build_updates(group, group.owner, "/top", SENDER_CAP))
+    await inbox.store(build_updates(group, group.owner, "/top", sender_cap))
     await inbox.store(await build_commands(group, ben, command))
     await handle_urgent(services, inbox, group)
     assert not await is_paused(playing)
     await inbox.store(await build_commands(group, group.owner, command))
     await handle_urgent(services, inbox, group)
     assert await is_paused(playing)
-    assert await services.updates.count_jobs() == SENDER_CAP + 1, "the member's command waits"
+    assert await services.updates.count_jobs() == sender_cap + 1, "the member's command waits"
     assert group.telegram.calls["getChatAdministrators", 200] == 1
 
 
@@ -169,9 +174,16 @@ async def test_commands_of_several_admins_keep_their_order(
     ],
 )
 async def test_rejected_command_has_no_effect_when_redelivered(
-    services: Services, playing: Room, group: Chat, commands: Sequence[str], *, ends_paused: bool
+    services: Services,
+    playing: Room,
+    group: Chat,
+    commands: Sequence[str],
+    *,
+    ends_paused: bool,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    for _ in range(OUTBOX_CAP // 2):  # fill the outbox until rejections get no reply
+    monkeypatch.setattr("engine.service.core.requests._REFUSALS_CAP", 5)
+    for _ in range(5):  # fill the outbox until rejections get no reply
         await playing.post("/top")
     await playing.post("/resume")  # triggers the once-per-minute flood notice
     updates = await build_commands(group, group.owner, *commands)

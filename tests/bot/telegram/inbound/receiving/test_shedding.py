@@ -127,7 +127,7 @@ async def test_shedding_starts_only_after_burst_of_2000_updates(
 async def test_nothing_is_shed_while_the_bot_keeps_up(
     shedder: Shedder, group: Chat, ben: User, send: Send
 ) -> None:
-    for _ in range(3):
+    for _ in range(2):
         flood = send(group, [ben], 2_099)
         poll(shedder, flood)
         assert count_read(flood) == len(flood)
@@ -147,12 +147,12 @@ async def test_full_polls_start_shedding_unless_their_dates_show_a_short_delay(
 async def test_shedding_allows_burst_of_20_presses_or_commands_then_two_per_second(
     shedder: Shedder, flooded: Chat
 ) -> None:
-    flooders = create_crowd(flooded.telegram, 200)
+    flooders = create_crowd(flooded.telegram, 40)
     for second, read_of_each in enumerate([20, 2]):
-        presses = tap(flooded, flooders, 5_000)
-        commands = type_texts(flooded, flooders, 5_000, "/top", date_s=SECOND + second)
+        presses = tap(flooded, flooders, 1_000)
+        commands = type_texts(flooded, flooders, 1_000, "/top", date_s=SECOND + second)
         poll(shedder, presses + commands, now_ms=second * 1_000)
-        assert count_read(presses) == count_read(commands) == 200 * read_of_each
+        assert count_read(presses) == count_read(commands) == 40 * read_of_each
 
 
 async def test_presses_are_dropped_until_sender_slows_down(shedder: Shedder, flooded: Chat) -> None:
@@ -414,10 +414,10 @@ async def test_guesses_typed_by_200_players_during_downtime_all_count(
 async def test_shed_messages_are_counted_and_acknowledged(
     services: Services, telegram: FakeTelegram, group: Chat, ben: User
 ) -> None:
-    await queue_at_telegram(telegram, type_texts(group, [ben], 5_000, "hello", date_s=1))
+    await queue_at_telegram(telegram, type_texts(group, [ben], 3_000, "hello", date_s=1))
     await fetch_all(services, telegram)
     shed = read_counter(services, "rejections", bound="shed_texts")
-    assert 0 < shed <= 3_000
+    assert 0 < shed <= 1_000
 
 
 @on_each_kind

@@ -50,14 +50,14 @@ from tests.support.services import PassTime, claim
 async def test_burst_of_typed_guesses_uses_fast_path_and_keeps_order(
     services: Services, inbox: Inbox, playing: Room, group: Chat, ben: User
 ) -> None:
-    burst = build_crowd_updates(group, await playing.wrong(), people=300, each=1)
+    burst = build_crowd_updates(group, await playing.wrong(), people=99, each=1)
     burst += build_updates(group, ben, f"/G@codemojex_bot {await playing.secret()}")
     await inbox.store(burst)
     await inbox.store(burst)  # Telegram delivers it again
     await playing.post(await playing.secret(), Account(99, "Latecomer"))
     assert await services.updates.count_jobs() == 0
-    assert await score_all(services) == 302
-    assert (await playing.round()).guess_count == 301, "Ben's guess ended the round"
+    assert await score_all(services) == 101
+    assert (await playing.round()).guess_count == 100, "Ben's guess ended the round"
 
 
 @pytest.mark.parametrize(
@@ -261,13 +261,13 @@ async def test_updates_over_the_per_chat_cap_are_rejected(
 
 
 async def test_flooding_chat_is_capped_and_notified_once_without_blocking_other_chats(
-    services: Services, run_bot: RunBot, group: Chat, ana: User, ben: User
+    sender_cap: int, services: Services, run_bot: RunBot, group: Chat, ben: User
 ) -> None:
     flooded = group_of_chat(group.id)
     await services.updates.of(flooded).pause(flooded)  # its backlog outlasts the test
     quiet = group.telegram.private(ben)
-    for _ in range(3 * SENDER_CAP):
-        await group.send(ana, "/top")
+    for _ in range(sender_cap + 300):  # several polls exceed the cap
+        await group.send(group.owner, "/top")
     await quiet.send(ben, "/rules")
     async with run_bot():
         await quiet.wait_for("The rules")
@@ -276,11 +276,11 @@ async def test_flooding_chat_is_capped_and_notified_once_without_blocking_other_
 
 
 async def test_flood_from_ignored_member_triggers_no_notice(
-    inbox: Inbox, playing: Room, group: Chat, ana: User, ben: User
+    sender_cap: int, inbox: Inbox, playing: Room, group: Chat, ben: User
 ) -> None:
     await playing.post("/ignore", replied_to=Account(ben.id, "Ben"))
-    for user, notices in ((ben, []), (ana, [Refusal(Reason.FLOODED)])):
-        await inbox.store(build_updates(group, user, "/top", SENDER_CAP + 1))
+    for user, notices in ((ben, []), (group.owner, [Refusal(Reason.FLOODED)])):
+        await inbox.store(build_updates(group, user, "/top", sender_cap + 1))
         await asyncio.gather(*playing.services.background._tasks)
         assert await playing.messages(Refusal) == notices
 

@@ -275,7 +275,7 @@ async def test_batch_is_not_acknowledged_until_replicas_have_it(
 @pytest.mark.parametrize("faulty_step", ["read_envelope", "build_job"])
 @pytest.mark.parametrize(
     ("count", "is_webhook"),
-    [(3, False), (LARGE_BATCH + 1, False), (3, True)],
+    [(3, False), (5, False), (3, True)],
     ids=["small poll", "large poll", "webhook"],
 )
 async def test_only_the_update_that_triggers_a_routing_bug_is_skipped(
@@ -288,6 +288,7 @@ async def test_only_the_update_that_triggers_a_routing_bug_is_skipped(
     count: int,
     is_webhook: bool,
 ) -> None:
+    monkeypatch.setattr("bot.telegram.inbound.routing.inbox.LARGE_BATCH", 4)
     chats = [telegram.private(telegram.user("Player")) for _ in range(count)]
     messages = [await chat.send(chat.owner, "/rules") for chat in chats]
     module = router if faulty_step == "read_envelope" else update_queue
