@@ -26,14 +26,9 @@ async def play_round(room: Room, *players: Account) -> None:
 
 
 @on_both
-@pytest.mark.parametrize("page_rows", [2, 500])
 async def test_groups_players_and_games_are_counted_once_in_their_periods(
-    services: Services,
-    pass_time: Callable[[int], None],
-    monkeypatch: pytest.MonkeyPatch,
-    page_rows: int,
+    services: Services, pass_time: Callable[[int], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(activity, "_PAGE_ROWS", page_rows)
     await play_round(Room(services, -1), Account(9, "Gone"))
     pass_time(2 * HOUR_MS)
     await play_round(Room(services, -2), ANA, BEN, ANA)
@@ -48,10 +43,13 @@ async def test_groups_players_and_games_are_counted_once_in_their_periods(
     async with services.database.transaction() as sql:  # this group has removed the bot
         await sql.execute(update(chats).where(chats.c.tg_chat_id == -7).values(is_unreachable=True))
     await play(services, ANA, wrong_guesses=6)
-    assert await count_activity(services) == Activity(
+    expected = Activity(
         last_24_hours=Totals(groups=2, players=2, rounds=3, dailies=1),
         last_7_days=Totals(groups=4, players=3, rounds=4, dailies=2),
     )
+    assert await count_activity(services) == expected
+    monkeypatch.setattr(activity, "_PAGE_ROWS", 2)
+    assert await count_activity(services) == expected, "the same totals over several pages"
 
 
 @pytest.mark.real_calendar
