@@ -34,7 +34,7 @@ async def wait_until(
     predicate: Callable[[], Any],
     description: str,
     timeout_ms: int = TIMEOUT_S * 1_000,
-    poll_ms: int = 2,
+    poll_ms: int = 5,
 ) -> Any:
     """Call ``predicate`` until it returns a truthy value, and return that value.
 
