@@ -10,7 +10,11 @@ _LEFT_OUT: Final = pytest.StashKey[int]()
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Start with the slow tests, so that the run does not end by waiting for one."""
+    """Start with the slow tests, so that the run does not end by waiting for one.
+
+    Tests that need a costly server stay together, so that fewer processes have to start it.
+    """
+    items.sort(key=_needs_costly_server, reverse=True)
     items.sort(key=_is_slow, reverse=True)
 
 
@@ -40,3 +44,9 @@ def pytest_sessionfinish(session: pytest.Session) -> Generator[None, None, None]
 
 def _is_slow(item: pytest.Item) -> bool:
     return item.get_closest_marker("slow") is not None
+
+
+def _needs_costly_server(item: pytest.Item) -> bool:
+    """Whether a test uses PostgreSQL or the CLI fork server, which take seconds to start."""
+    fixtures = getattr(item, "fixturenames", ())
+    return "program_server" in fixtures or "postgres" in fixtures or "postgres" in item.name
