@@ -55,8 +55,9 @@ def run_bot(
     # Publishing the menus in all languages takes 60 calls, and in English alone 16.
     only_english = {ENGLISH: TRANSLATIONS[ENGLISH]}
     monkeypatch.setattr("bot.telegram.client.profile.TRANSLATIONS", only_english)
-    if not request.node.get_closest_marker("publishes_menus"):
+    if not request.node.get_closest_marker("publishes_profile"):
         monkeypatch.setattr("bot.telegram.client.profile._COMMANDS_BY_SCOPE", {})
+        monkeypatch.setattr("bot.telegram.client.profile.TRANSLATIONS", {})
     monkeypatch.setattr("bot.telegram.inbound.receiving.update_mode._TRIAL_POLL_S", 0)
     with_fixed_seed = partial(startup.open_services, rng_for=random.Random)
     monkeypatch.setattr(startup, "open_services", with_fixed_seed)

@@ -34,6 +34,7 @@ async def test_on_an_older_server_the_bot_says_how_to_allow_typed_guesses(
     telegram.assert_clean()
 
 
+@pytest.mark.publishes_profile
 async def test_older_server_causes_no_warning_if_privacy_mode_is_already_off(
     telegram: FakeTelegram, run_bot: RunBot, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -62,7 +63,7 @@ async def test_profile_and_leaderboard_are_posted_in_the_chat(
     telegram.assert_clean()
 
 
-@pytest.mark.publishes_menus
+@pytest.mark.publishes_profile
 async def test_help_lists_the_commands_of_the_menu(
     telegram: FakeTelegram, run_bot: RunBot, group: Chat, ana: User
 ) -> None:

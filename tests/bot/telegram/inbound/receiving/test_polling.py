@@ -126,7 +126,7 @@ async def test_restart_does_not_repeat_handled_updates(
     telegram.assert_clean()
 
 
-@pytest.mark.publishes_menus
+@pytest.mark.publishes_profile
 async def test_only_one_bot_process_polls_at_a_time(
     run_bot: RunBot, redis: Redis, redis_url: str, group: Chat, ana: User
 ) -> None:

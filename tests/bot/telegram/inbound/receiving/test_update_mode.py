@@ -73,6 +73,7 @@ async def assert_answers(group: Chat) -> None:
     await chat.wait_for("The rules")
 
 
+@pytest.mark.publishes_profile
 @pytest.mark.slow
 @pytest.mark.parametrize("newcomer_mode", ["polling", "webhook"])
 @pytest.mark.parametrize("update_mode", ["polling", "webhook"])
