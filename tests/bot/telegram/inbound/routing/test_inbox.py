@@ -50,14 +50,14 @@ from tests.support.services import PassTime, claim
 async def test_burst_of_typed_guesses_uses_fast_path_and_keeps_order(
     services: Services, inbox: Inbox, playing: Room, group: Chat, ben: User
 ) -> None:
-    burst = build_crowd_updates(group, await playing.wrong(), people=99, each=1)
+    burst = build_crowd_updates(group, await playing.wrong(), people=300, each=1)
     burst += build_updates(group, ben, f"/G@codemojex_bot {await playing.secret()}")
     await inbox.store(burst)
     await inbox.store(burst)  # Telegram delivers it again
     await playing.post(await playing.secret(), Account(99, "Latecomer"))
     assert await services.updates.count_jobs() == 0
-    assert await score_all(services) == 101
-    assert (await playing.round()).guess_count == 100, "Ben's guess ended the round"
+    assert await score_all(services) == 302
+    assert (await playing.round()).guess_count == 301, "Ben's guess ended the round"
 
 
 @pytest.mark.parametrize(
