@@ -19,7 +19,7 @@ from engine.service.play.views import Board, read_board
 from engine.service.workers.delivery import DeliveryResult, Sent
 from engine.service.workers.scoring import score_guesses
 from engine.store import rooms, rounds
-from engine.store.outbox import find_delivery
+from engine.store.outbox import read_backlog
 from engine.store.tables import outbox_messages
 
 M = TypeVar("M")
@@ -150,8 +150,7 @@ async def unsent(services: Services) -> list[OutgoingMessage]:
     query = select(columns.id).order_by(columns.created_ms, columns.id)
     async with services.database.reading() as sql:
         ids = (await sql.execute(query)).scalars().all()
-    delivery = await find_delivery(services.database, ids)
-    return delivery.unsent if delivery else []
+    return [each.message for each in await read_backlog(services.database, ids)]
 
 
 class SilentMessenger:

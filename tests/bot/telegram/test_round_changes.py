@@ -230,19 +230,18 @@ async def test_delayed_round_over_message_does_not_delete_next_board(
 
 
 @pytest.mark.usefixtures("bot")
+@pytest.mark.parametrize("is_in_comments", [False, True])
 async def test_delayed_round_over_message_is_posted_in_its_original_thread(
-    redis: Redis, group: Chat, ana: User
+    redis: Redis, group: Chat, ana: User, *, is_in_comments: bool
 ) -> None:
     post, next_post = [await group.send(AUTO_FORWARD, "News") for _ in range(2)]
     async with hold_messages(group.telegram, redis):
-        for reply_to in (None, post):
-            await group.send(ana, "/newgame", reply_to=reply_to)
-            await group.send(ana, "/endgame")
+        await group.send(ana, "/newgame", reply_to=post if is_in_comments else None)
+        await group.send(ana, "/endgame")
         await group.send(ana, "/newgame", reply_to=next_post)
-    await group.wait_for("The round was stopped", 2)
-    in_group, under_post = [each.message for each in group.sent if "was stopped" in each.text]
-    assert in_group not in group.list_comments(next_post)
-    assert under_post in group.list_comments(post)
+    stopped = await group.wait_for("The round was stopped")
+    assert stopped not in group.list_comments(next_post)
+    assert (stopped in group.list_comments(post)) == is_in_comments
 
 
 async def test_daily_puzzle_guess_is_not_shown_on_next_round_board(

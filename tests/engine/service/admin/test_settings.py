@@ -229,7 +229,7 @@ async def test_message_from_muted_player_clears_the_mute(room: Room) -> None:
 async def test_settings_menu_has_limited_reserved_capacity_in_full_outbox(
     room: Room, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("engine.service.admin.settings._MENU_CAP", 105)
+    monkeypatch.setattr("engine.service.admin.settings.ADMIN_OUTBOX_CAP", 105)
     await room.post("/newgame")
     while await room.post("/help", BEN) is Outcome.ACCEPTED:
         pass

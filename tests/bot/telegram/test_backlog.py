@@ -1,0 +1,66 @@
+"""What a group sees when more messages are waiting than Telegram accepts at a time."""
+
+import pytest
+from redis.asyncio import Redis
+
+from bot.settings import Settings
+from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, User
+from testbed.rounds import is_board, live_boards, start_round
+from tests.bot.running import wait_until_idle
+from tests.bot.telegram.guessing import hold_messages
+
+pytestmark = pytest.mark.usefixtures("no_chat_limits", "no_deletions", "bot")
+
+
+async def test_confirmation_and_board_overtake_replies_in_other_topics(
+    telegram: FakeTelegram, bot: Settings, redis: Redis, ana: User, ben: User
+) -> None:
+    forum = telegram.supergroup("Forum", ana, is_forum=True)
+    await start_round(bot, forum, ana)
+    async with hold_messages(telegram, redis):
+        for name in ("News", "Music", "Pets"):
+            await forum.send(ben, "/rules", topic_id=await forum.open_topic(ana, name))
+        await wait_until_idle(telegram, redis)
+        await forum.send(ana, "/pause")
+    await forum.wait_for("The rules", 3)
+    _, confirmation, *others = forum.sent
+    assert "until an admin sends /resume" in confirmation.text
+    assert [is_board(each.text) for each in others] == [False, True, False, False]
+
+
+async def test_replies_are_merged_within_each_comment_thread(
+    telegram: FakeTelegram, redis: Redis, group: Chat
+) -> None:
+    posts = [await group.send(AUTO_FORWARD, "News") for _ in range(2)]
+    async with hold_messages(telegram, redis):
+        for post in posts * 2:
+            await group.send(telegram.user(f"Reader {post.id}"), "/me", reply_to=post)
+    await wait_until_idle(telegram, redis)
+    for post in posts:
+        assert group.list_comments(post)[-1].text.count(f"Reader {post.id}") == 2
+
+
+async def test_overtaken_messages_do_not_say_that_a_resumed_game_is_paused(
+    telegram: FakeTelegram, redis: Redis, group: Chat, ana: User
+) -> None:
+    commands = ["/newgame", "/endgame", "/newgame", "/pause", "/endgame", "/newgame", "/resume"]
+    async with hold_messages(telegram, redis):
+        for command in commands:
+            await group.send(ana, command)
+            await wait_until_idle(telegram, redis)
+    await wait_until_idle(telegram, redis)
+    confirmations, stopped = group.sent
+    assert confirmations.text.endswith("resumed the game.")
+    assert "was stopped" in stopped.text
+    assert "paused" not in stopped.text
+
+
+async def test_alternating_rules_and_board_reposts_the_board_silently(
+    bot: Settings, redis: Redis, group: Chat, ben: User
+) -> None:
+    await start_round(bot, group, ben)
+    for command in ["/rules", "/board"] * 2:
+        await wait_until_idle(group.telegram, redis)
+        await group.send(ben, command)
+    await wait_until_idle(group.telegram, redis)
+    assert [board.is_silent for board in live_boards(group)] == [False, True, True]

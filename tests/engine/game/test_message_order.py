@@ -1,0 +1,154 @@
+"""The order in which the unsent messages of a chat get their Bot API calls."""
+
+import random
+from dataclasses import replace
+from typing import Final
+
+import pytest
+
+from engine.game.message_order import Category, Unsent, choose_next, find_obsolete
+from engine.game.messages import (
+    AdminAction,
+    BoardUpdate,
+    Digest,
+    GuessList,
+    HelpPage,
+    Message,
+    OutgoingMessage,
+    Reason,
+    Refusal,
+    SettingsMenu,
+)
+from engine.game.model import Pause, Room, Round
+from engine.ids import MessageId, RoomId
+from tests.support.samples import OVER, ROOM, ROUND, SCORE
+
+RULES: Final = HelpPage("rules")
+RESUMED: Final = AdminAction("resumed", "Ana")
+STOPPED: Final = replace(OVER, reason="ended", winner=None)
+TOPICS: Final = [replace(ROOM, id=RoomId(f"ROM{number}")) for number in range(6)]
+
+
+class Outbox:
+    """Models the worst case, in which only the messages for one board can share a call."""
+
+    def __init__(self, *contents: Message) -> None:
+        self.backlog: list[Unsent] = []
+        self._last_calls: dict[Category, int] = {}
+        self._now_ms = 0
+        self.add(*contents)
+
+    def add(self, *contents: Message, room: Room = ROOM, round_: Round | None = ROUND) -> None:
+        for content in contents:
+            self._now_ms += 10
+            id_ = MessageId(str(self._now_ms))
+            message = OutgoingMessage(id_, room.chat_id, 0, content, created_ms=self._now_ms)
+            self.backlog.append(Unsent(message, room, round_))
+        self._remove(find_obsolete(self.backlog, self._last_calls))
+
+    def call(self) -> Unsent:
+        first, *others = choose_next(self.backlog, self._last_calls)
+        self._remove([first.message])
+        if first.category is Category.BOARD:
+            self._remove([each.message for each in others if each.category is Category.BOARD])
+        self._last_calls[first.category] = self._now_ms
+        self._remove(find_obsolete(self.backlog, self._last_calls))
+        self._now_ms += 10
+        return first
+
+    def drain(self) -> list[Message]:
+        sent = []
+        while self.backlog:
+            sent.append(self.call().message.content)
+        return sent
+
+    def _remove(self, messages: list[OutgoingMessage]) -> None:
+        ids = {message.id for message in messages}
+        self.backlog = [each for each in self.backlog if each.message.id not in ids]
+
+
+def test_confirmation_goes_first_and_digest_last() -> None:
+    order = [RESUMED, SettingsMenu(), OVER, RULES, Digest(21_000, 0, (), 0)]
+    assert Outbox(*reversed(order)).drain() == order
+
+
+def test_notice_that_any_member_can_trigger_is_not_a_confirmation() -> None:
+    ending = AdminAction("round_ending", "Ben", round_id=ROUND.id)
+    assert Outbox(RULES, ending).drain() == [RULES, ending]
+
+
+@pytest.mark.parametrize("order", [[SCORE, RULES], [RULES, SCORE]])
+def test_board_and_a_single_reply_keep_their_order(order: list[Message]) -> None:
+    assert Outbox(*order).drain() == order
+
+
+def test_boards_of_all_topics_wait_for_only_one_call_of_replies() -> None:
+    outbox = Outbox(RULES, RULES, BoardUpdate(is_new=True))
+    for topic in TOPICS[:2]:
+        outbox.add(SCORE, room=topic)
+    assert outbox.drain() == [RULES, SCORE, SCORE, RULES, BoardUpdate(is_new=True)]
+
+
+def test_board_follows_the_guess_list_and_the_earlier_rounds() -> None:
+    order = [RULES, GuessList(), BoardUpdate(follows_list=True)]
+    assert Outbox(*order).drain() == order
+    assert Outbox(SCORE, OVER, OVER).drain() == [OVER, OVER, SCORE]
+
+
+def test_stopped_round_is_dropped_once_a_newer_round_has_ended_in_its_room() -> None:
+    expired = replace(STOPPED, reason="expired")
+    outbox = Outbox(STOPPED, OVER, STOPPED, expired, STOPPED)
+    outbox.add(OVER, room=TOPICS[0])
+    assert outbox.drain() == [OVER, expired, STOPPED, OVER]
+
+
+def test_win_does_not_wait_for_rounds_stopped_in_many_topics() -> None:
+    outbox = Outbox()
+    for topic in TOPICS:
+        outbox.add(STOPPED, room=topic, round_=None)
+    outbox.add(OVER, round_=None)
+    assert outbox.drain().index(OVER) == 1
+
+
+def test_scores_and_notices_expire_with_their_round() -> None:
+    late = replace(SCORE, outcome="late")
+    time_up = Refusal(Reason.TIME_IS_UP, round_id=ROUND.id)
+    outbox = Outbox()
+    outbox.add(SCORE, BoardUpdate(), time_up, OVER, late, round_=None)
+    assert outbox.drain() == [OVER, late]
+
+
+def test_overtaken_reply_is_dropped_only_if_it_contradicts_the_pause_state() -> None:
+    rejection = Refusal(Reason.PAUSED)
+    assert Outbox(rejection).drain() == [rejection]
+    assert Outbox(rejection, RESUMED).drain() == [RESUMED]
+    outbox = Outbox()
+    outbox.add(rejection, room=replace(TOPICS[0], own_pause=Pause(None, None)))
+    outbox.add(RESUMED)
+    assert outbox.drain() == [RESUMED, rejection]
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_nothing_starves_while_members_cause_more_messages_than_there_are_calls(seed: int) -> None:
+    rng = random.Random(seed)
+    traffic: list[tuple[Message, Room, Round | None]] = []
+    for topic in TOPICS[:3]:
+        contents = (SCORE, RULES, BoardUpdate(is_new=True), GuessList())
+        traffic += [(each, topic, ROUND) for each in contents]
+    for topic in TOPICS[3:]:
+        traffic += [(OVER, topic, None), (STOPPED, topic, None)]
+    flood = rng.sample(traffic, rng.randint(1, len(traffic)))
+    outbox = Outbox()
+    for content, room, round_ in rng.choices(traffic, k=10):
+        outbox.add(content, room=room, round_=round_)
+    first_ids = {each.message.id for each in outbox.backlog}
+    overtaken_ids: set[MessageId] = set()
+
+    for _ in range(10 * 6):  # each cycle serves three boards, a win, a stop and a reply
+        for content, room, round_ in rng.choices(flood, k=2):
+            outbox.add(content, room=room, round_=round_)
+        if outbox.call().category is Category.REPLY:
+            board_ids = {it.message.id for it in outbox.backlog if it.category is Category.BOARD}
+            assert not board_ids & overtaken_ids, "a board waited for a second call of replies"
+            overtaken_ids = board_ids
+    assert not first_ids & {each.message.id for each in outbox.backlog}
