@@ -6,7 +6,7 @@ docs/architecture.md#message-delivery.
 
 from collections.abc import Mapping, Sequence
 from enum import StrEnum, auto
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from engine.game.messages import (
     BoardUpdate,
@@ -23,16 +23,21 @@ from engine.game.model import Room, Round
 
 
 class Category(StrEnum):
-    """The scheduling class of a message. ``STOP`` is a stopped round that has no successor yet."""
+    """The scheduling class of a message."""
 
     CONFIRMATION = auto()
     MENU = auto()
     ROUND_OVER = auto()
     STOP = auto()
+    """The round-over message of a stopped round, which any member can trigger at will."""
     BOARD = auto()
     REPLY = auto()
+    REPLY_ELSEWHERE = auto()
+    """A reply in a topic or comment thread that has no open round."""
     DIGEST = auto()
 
+
+_REPLIES: Final = (Category.REPLY, Category.REPLY_ELSEWHERE)
 
 LastCalls = Mapping[Category, int]
 """When the latest call of each category ended in a chat, as ``QueueClock.now_ms`` timestamps."""
@@ -56,33 +61,38 @@ class Unsent(NamedTuple):
         if self.open_round and is_on_board(content, self.room, self.open_round):
             return Category.BOARD
         if isinstance(content, RoundOver):
-            is_stop = content.reason == "ended" and self.open_round is None
-            return Category.STOP if is_stop else Category.ROUND_OVER
+            return Category.STOP if content.reason == "ended" else Category.ROUND_OVER
         if isinstance(content, SettingsMenu):
             return Category.MENU
         if DeliveryPolicy.URGENT in content.policy:
             return Category.CONFIRMATION
         if DeliveryPolicy.BULK in content.policy:
             return Category.DIGEST
-        return Category.REPLY
+        if self.open_round and self.message.channel_post_id in {None, self.room.channel_post_id}:
+            return Category.REPLY
+        return Category.REPLY_ELSEWHERE
 
 
-def _rank(unsent: Unsent, last_calls: LastCalls) -> tuple[int, int]:
+def _rank(unsent: Unsent, last_calls: LastCalls) -> tuple[int, ...]:
     """Return the priority of a message and its queue position as a time. The lowest goes first."""
     category = unsent.category
     created_ms = unsent.message.created_ms
-    after_last_call_ms = last_calls.get(category, 0) + 1
+    last_call_ms = last_calls.get(category, 0)
     match category:
         case Category.CONFIRMATION:
             return 1, created_ms
         case Category.MENU:
             return 2, created_ms
-        case Category.ROUND_OVER | Category.STOP:  # these overtake any other message only once
-            return 3, after_last_call_ms
+        case Category.ROUND_OVER | Category.STOP:  # each overtakes any other message only once
+            return 3, last_call_ms + 1
         case Category.BOARD:
             return 3, created_ms
-        case Category.REPLY:  # after a call of replies, the rest go to the back of the queue
-            return 3, max(created_ms, after_last_call_ms)
+        case Category.REPLY | Category.REPLY_ELSEWHERE:
+            # After a call of replies, the rest go to the back, where the two categories alternate.
+            last_reply_ms = max(last_calls.get(each, 0) for each in _REPLIES)
+            if created_ms <= last_reply_ms:
+                return 3, last_reply_ms, last_call_ms
+            return 3, created_ms
         case Category.DIGEST:
             return 4, created_ms
 
@@ -96,7 +106,7 @@ def choose_next(backlog: Sequence[Unsent], last_calls: LastCalls) -> list[Unsent
     first = min(ready, key=lambda each: _rank(each, last_calls))
     if first.category in {Category.ROUND_OVER, Category.STOP, Category.DIGEST}:
         return [first]
-    categories = {first.category, Category.BOARD, Category.REPLY}
+    categories = {first.category, Category.BOARD, *_REPLIES}
     in_room = [each for each in ready if each.room.id == first.room.id and each is not first]
     return [first, *(each for each in in_room if each.category in categories)]
 

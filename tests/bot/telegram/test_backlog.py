@@ -33,8 +33,9 @@ async def test_replies_are_merged_within_each_comment_thread(
 ) -> None:
     posts = [await group.send(AUTO_FORWARD, "News") for _ in range(2)]
     async with hold_messages(telegram, redis):
-        for post in posts * 2:
-            await group.send(telegram.user(f"Reader {post.id}"), "/me", reply_to=post)
+        for post in posts:
+            comment = await group.send(telegram.user(f"Reader {post.id}"), "/me", reply_to=post)
+            await group.send(telegram.user(f"Reader {post.id}"), "/me", reply_to=comment)
     await wait_until_idle(telegram, redis)
     for post in posts:
         assert group.list_comments(post)[-1].text.count(f"Reader {post.id}") == 2

@@ -89,6 +89,14 @@ def test_boards_of_all_topics_wait_for_only_one_call_of_replies() -> None:
     assert outbox.drain() == [RULES, SCORE, SCORE, RULES, BoardUpdate(is_new=True)]
 
 
+def test_replies_in_many_topics_alternate_with_those_next_to_the_game() -> None:
+    outbox = Outbox()
+    for topic in TOPICS:
+        outbox.add(RULES, room=topic, round_=None)
+    outbox.add(GuessList(), GuessList(), SCORE)
+    assert outbox.drain()[:5] == [RULES, SCORE, GuessList(), RULES, GuessList()]
+
+
 def test_board_follows_the_guess_list_and_the_earlier_rounds() -> None:
     order = [RULES, GuessList(), BoardUpdate(follows_list=True)]
     assert Outbox(*order).drain() == order
@@ -136,7 +144,7 @@ def test_nothing_starves_while_members_cause_more_messages_than_there_are_calls(
         contents = (SCORE, RULES, BoardUpdate(is_new=True), GuessList())
         traffic += [(each, topic, ROUND) for each in contents]
     for topic in TOPICS[3:]:
-        traffic += [(OVER, topic, None), (STOPPED, topic, None)]
+        traffic += [(OVER, topic, None), (STOPPED, topic, None), (RULES, topic, None)]
     flood = rng.sample(traffic, rng.randint(1, len(traffic)))
     outbox = Outbox()
     for content, room, round_ in rng.choices(traffic, k=10):
@@ -147,7 +155,7 @@ def test_nothing_starves_while_members_cause_more_messages_than_there_are_calls(
     for _ in range(10 * 6):  # each cycle serves three boards, a win, a stop and a reply
         for content, room, round_ in rng.choices(flood, k=2):
             outbox.add(content, room=room, round_=round_)
-        if outbox.call().category is Category.REPLY:
+        if outbox.call().category in {Category.REPLY, Category.REPLY_ELSEWHERE}:
             board_ids = {it.message.id for it in outbox.backlog if it.category is Category.BOARD}
             assert not board_ids & overtaken_ids, "a board waited for a second call of replies"
             overtaken_ids = board_ids
