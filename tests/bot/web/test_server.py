@@ -1,12 +1,21 @@
 import asyncio
 import resource
+import socket
 import sys
+from collections import Counter
+from contextlib import ExitStack, closing, suppress
 from urllib.parse import urlencode
 
 import pytest
 from starlette.applications import Starlette
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
 
+from bot.bodies import MAX_BODY_BYTES
 from bot.web.server import serve
+from testbed.http_client import open_http
+from testbed.waiting import TIMEOUT_S
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="macOS may refuse its own hard limit")
@@ -60,3 +69,70 @@ async def test_largest_legitimate_request_reaches_the_app() -> None:
     query = urlencode({"verb": "delete_dead", "search": "🧩" * 128, "kind": "all"})
     headers = f"Cookie: {'a' * 8_000}\r\n" + "X-Added-By-Proxy: yes\r\n" * 60
     assert await read_status(f"/game/console/confirm?{query}", headers) == 404
+
+
+async def test_requests_start_a_few_per_iteration_and_probes_and_trusted_ones_overtake() -> None:
+    paths = [*(f"/{number}" for number in range(60)), "/health/live", "/trusted"]
+    iteration = 0
+    start_iterations: dict[str, int] = {}
+    may_respond = asyncio.Event()
+
+    async def slow_app(scope: Scope, receive: Receive, send: Send) -> None:
+        start_iterations[scope["path"]] = iteration
+        await may_respond.wait()
+        await Response()(scope, receive, send)
+
+    async with serve("127.0.0.1:0", slow_app, lambda it: it.url.path == "/trusted") as port:
+        with ExitStack() as stack:
+            connections = [socket.create_connection(("127.0.0.1", port)) for _ in paths]
+            async with open_http() as http:  # once this is rejected, the others have been accepted
+                await http.get(f"http://127.0.0.1:{port}/{'a' * 3_000}")
+            for path, client in zip(paths, connections, strict=True):  # all in one iteration
+                stack.enter_context(client)
+                client.sendall(f"GET {path} HTTP/1.1\r\nHost: bot\r\n\r\n".encode())
+            async with asyncio.timeout(TIMEOUT_S):
+                while len(start_iterations) < len(paths):
+                    iteration += 1
+                    await asyncio.sleep(0)
+            may_respond.set()
+    assert start_iterations.pop("/health/live") < start_iterations["/30"]
+    assert start_iterations.pop("/trusted") < start_iterations["/30"]
+    assert max(Counter(start_iterations.values()).values()) <= 4
+
+
+@pytest.mark.parametrize(
+    ("start", "repeated", "count"),
+    [
+        (b"POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", b"1\r\na\r\n", 2_000),
+        (b"POST / HTTP/1.1\r\nContent-Length: 9999999\r\n\r\n", b"a", 3_000_000),
+        (b"GET / HTTP/1.1\r\nCookie: ", b"a", 1_000_000),
+    ],
+    ids=["tiny chunks", "unread body", "header"],
+)
+async def test_client_that_keeps_sending_is_disconnected(
+    start: bytes, repeated: bytes, count: int
+) -> None:
+    async with serve("127.0.0.1:0", Starlette()) as port:
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        with closing(writer), suppress(ConnectionError):
+            writer.write(start + repeated * count)
+            await asyncio.wait_for(reader.read(), TIMEOUT_S)  # returns when the server disconnects
+
+
+async def test_pipelining_client_gets_one_response_and_is_told_to_reconnect() -> None:
+    async with serve("127.0.0.1:0", Starlette()) as port:
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        with closing(writer):
+            writer.write(b"GET / HTTP/1.1\r\n\r\n" * 100)
+            responses = await asyncio.wait_for(reader.read(), TIMEOUT_S)
+    assert responses.count(b"HTTP/1.1 404") == responses.count(b"connection: close") == 1
+
+
+async def test_one_connection_can_carry_many_bodies_of_the_largest_size() -> None:
+    async def echo(scope: Scope, receive: Receive, send: Send) -> None:
+        await Response(await Request(scope, receive).body())(scope, receive, send)
+
+    body = b"a" * MAX_BODY_BYTES
+    async with serve("127.0.0.1:0", echo) as port, open_http() as http:
+        for _ in range(3):
+            assert (await http.post(f"http://127.0.0.1:{port}", content=body)).content == body

@@ -65,15 +65,18 @@ class Webhook:
         self.problem: str | None = "is not set yet"
         self.accepted = asyncio.Event()
 
+    def has_secret(self, request: Request) -> bool:
+        """Return whether a request comes from Telegram. This doesn't read its body."""
+        shown = request.headers.get("x-telegram-bot-api-secret-token", "")
+        return hmac.compare_digest(shown.encode(), self._secret.encode())
+
     async def answer_post(self, request: Request) -> Response:
         """Handle a webhook request.
 
         Respond with 200 if the update was stored or deliberately dropped. An error status makes
         Telegram retry it.
         """
-        # Check the secret before reading the body.
-        shown = request.headers.get("x-telegram-bot-api-secret-token", "")
-        if not hmac.compare_digest(shown.encode(), self._secret.encode()):
+        if not self.has_secret(request):
             self._services.metrics.count_rejection(Rejection.BAD_CREDENTIALS)
             return Response(status_code=403)
         self._arrived_at = time.time()
