@@ -16,6 +16,7 @@ tests:
       - {series: 'codemojex_longest_wait_seconds{job="read-only", queue="cm"}', values: "0+60x40"}
       - {series: 'codemojex_webhook_up{job="wrong-address", instance="a"}', values: "0x40"}
       - {series: 'codemojex_webhook_up{job="wrong-address", instance="b"}', values: "0x40"}
+      - {series: 'codemojex_public_url_up{job="dead-proxy"}', values: "1x5 0x35"}
       - {series: 'codemojex_updates_total{job="no-guess-accepted", outcome="postponed"}', values: "0+2x40"}
       - {series: 'codemojex_polling_behind_seconds{job="outgrown"}', values: "0x18 1 61x20"}
       - {series: 'codemojex_polling_behind_seconds{job="read-only"}', values: "0+60x40"}
@@ -41,6 +42,7 @@ tests:
           - {labels: '{alertname="CodemojexServerUnavailable", job="outage"}', value: 1}
           - {labels: '{alertname="CodemojexServerReadOnly", job="read-only"}', value: 1}
           - {labels: '{alertname="CodemojexWebhookFails", job="wrong-address"}', value: 1}
+          - {labels: '{alertname="CodemojexMiniAppDown", job="dead-proxy"}', value: 1}
           - {labels: '{alertname="CodemojexUpdatesPostponed", job="no-guess-accepted"}', value: 1}
           - {labels: '{alertname="CodemojexPollingBehind", job="outgrown"}', value: 1}
           - {labels: '{alertname="CodemojexNoWorker", job="codemojex-bots-alone"}', value: 1}
@@ -67,6 +69,8 @@ tests:
       - {series: 'codemojex_server_writable{job="one-old-link", server="redis", instance="b"}', values: "1x40"}
       - {series: 'codemojex_webhook_up{job="one-late-bot", instance="a"}', values: "0x40"}
       - {series: 'codemojex_webhook_up{job="one-late-bot", instance="b"}', values: "1x40"}
+      - {series: 'codemojex_public_url_up{job="one-host-cut-off", instance="a"}', values: "0x40"}
+      - {series: 'codemojex_public_url_up{job="one-host-cut-off", instance="b"}', values: "1x40"}
       - {series: 'codemojex_updates_total{job="server-restarted", outcome="postponed"}', values: "0x17 9x23"}
       - {series: 'codemojex_polling_behind_seconds{job="catching-up"}', values: "0x19 55 0x20"}
       - {series: 'codemojex_longest_wait_seconds{job="all-paused", queue="cm"}', values: "0+60x40"}

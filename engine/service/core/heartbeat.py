@@ -34,6 +34,9 @@ class ProcessEvent(StrEnum):
     """The process is serving the webhook."""
     UNDELIVERED = auto()
     """Telegram can't deliver updates to the webhook."""
+    PUBLIC_URL_UP = auto()
+    PUBLIC_URL_DOWN = auto()
+    """The public URL doesn't respond, although it has worked from the host of this process."""
     UPDATES = auto()
     """The process polled the update queue."""
     SCORING = auto()

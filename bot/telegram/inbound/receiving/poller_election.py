@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from enum import Enum, auto
 from typing import Final
@@ -55,9 +56,9 @@ class PollerElection:
         """The time of the first successful poll since startup or the last outage."""
         self.state = PollerState.CHECKING
 
-    def take_part(self) -> AbstractAsyncContextManager[None]:
-        """Keep the leadership alive whenever this process has it, and resign on exit."""
-        return self._lock.keep_renewed()
+    def take_part(self, is_hung: Callable[[], bool]) -> AbstractAsyncContextManager[None]:
+        """Keep the leadership alive unless the poller is hung, and resign on exit."""
+        return self._lock.keep_renewed(is_hung)
 
     async def is_leader(self) -> bool:
         return await self._lock.is_held()

@@ -30,6 +30,8 @@ _TRANSFER_S: Final = 5
 """Added to ``_POLL_S`` to get the HTTP timeout."""
 _POSTPONE_S: Final = 0.5
 """Delay before polling again when the inbox can't store updates."""
+_HUNG_MS: Final = 60_000
+"""If one attempt takes this long, the polling lock is left to expire, so a standby takes over."""
 
 _log = structlog.get_logger(__name__)
 
@@ -59,11 +61,18 @@ class Poller:
         self.is_flooding: Final = self._shedder.is_flooding
         self._size = PollSize()
         self._offset: int | None = None
+        self._attempt_started_ms: int | None = None
         self.last_poll_ms: int | None = None
 
     @property
     def is_standby(self) -> bool:
         return self._election.state is PollerState.STANDBY
+
+    def measure_attempt_ms(self) -> int:
+        """Return how long the current attempt to poll has been running, or 0 during a backoff."""
+        if self._attempt_started_ms is None:
+            return 0
+        return _now_ms() - self._attempt_started_ms
 
     async def run(self, stop: asyncio.Event) -> None:
         """Poll until ``stop`` is set.
@@ -72,7 +81,7 @@ class Poller:
             ProgramError: If Telegram rejects the token, or another installation is using it.
         """
         retry = retry_telegram("polling_failed", stop)
-        async with self._election.take_part():
+        async with self._election.take_part(is_hung=lambda: self.measure_attempt_ms() >= _HUNG_MS):
             while not stop.is_set():
                 await retry(self._attempt_poll, stop)
             await self._end()
@@ -80,6 +89,7 @@ class Poller:
     async def _attempt_poll(self, stop: asyncio.Event) -> None:
         if stop.is_set():
             return
+        self._attempt_started_ms = _now_ms()
         try:
             await self._poll(stop)
         except (InvalidToken, EndPointNotFound):
@@ -90,6 +100,8 @@ class Poller:
         except Exception as error:
             await self._election.record_failure(error)
             raise
+        finally:
+            self._attempt_started_ms = None
 
     async def _poll(self, stop: asyncio.Event) -> None:
         """Fetch and store one batch, if the inbox has capacity and this process is the leader."""

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
@@ -58,9 +58,11 @@ class PollingLock:
                 await self._lock.release()
 
     @asynccontextmanager
-    async def keep_renewed(self) -> AsyncIterator[None]:
-        """Renew the lock in the background whenever it is held, and release it on exit."""
-        renewing = asyncio.create_task(self._renew_forever())
+    async def keep_renewed(
+        self, is_hung: Callable[[], bool] = lambda: False
+    ) -> AsyncIterator[None]:
+        """Renew the lock in the background unless its holder is hung, and release it on exit."""
+        renewing = asyncio.create_task(self._renew_forever(is_hung))
         try:
             yield
         finally:
@@ -68,11 +70,12 @@ class PollingLock:
             await asyncio.wait([renewing])
             await self.release()
 
-    async def _renew_forever(self) -> None:
+    async def _renew_forever(self, is_hung: Callable[[], bool]) -> None:
         while True:
             next_s = time.monotonic() + _RENEW_INTERVAL_S  # a slow call doesn't delay the next one
             with suppress(Exception):  # ``is_held`` retries, and raises the error if it persists
-                await self._renew()
+                if not is_hung():
+                    await self._renew()
             await asyncio.sleep(next_s - time.monotonic())
 
     async def _renew(self) -> None:
