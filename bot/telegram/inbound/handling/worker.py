@@ -4,7 +4,7 @@ Within a batch, the updates of a chat run in arrival order. Batches are filled r
 sender, so an update can overtake an earlier one from another sender.
 
 Admin commands such as ``/pause`` use a separate urgent group for each chat, so they bypass the
-chat backlog. They are queued there unless the sender is known not to be an admin.
+chat backlog. That group has a single lane, so its commands are claimed in arrival order.
 ``UpdateProcessor`` passes commands to ``bot/dispatcher.py``, and ``bot/commands.py`` defines them.
 
 If Redis runs out of memory while an update is being handled, the update is dropped. Retrying it
@@ -15,7 +15,7 @@ can lose its first button presses but keep the later ones.
 import asyncio
 import json
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby
 from typing import Final
 
@@ -28,7 +28,7 @@ from bot.telegram.inbound.handling.handlers import UpdateProcessor
 from bot.telegram.inbound.parsing.envelopes import Envelope, read_envelope
 from bot.telegram.inbound.routing.refusals import RefusedUpdates
 from bot.telegram.inbound.routing.update_queue import build_job
-from engine.lanes import BatchWorker, Job, PartitionWorkers, Record, State, WorkerOptions
+from engine.lanes import BatchWorker, Job, PartitionWorkers, WorkerOptions
 from engine.retries import UnreachableError
 from engine.service.core import errors, requests, updates
 from engine.service.core.context import Services
@@ -50,8 +50,6 @@ Handlers have no timeout, because they may have to wait until an outage ends.
 _HOLD_PER_UPDATE_MS: Final = 20
 """Delay per handled update, which throttles a flooding chat to about 50 updates per second."""
 _MAX_HOLD_MS: Final = 500
-_MAX_ADMIN_COMMANDS: Final = 100
-"""Maximum admin commands per chat to sort by arrival. Beyond this, the order is round-robin."""
 
 
 class UpdateWorker(PartitionWorkers):
@@ -90,80 +88,42 @@ class UpdateWorker(PartitionWorkers):
         """Job IDs of recently handled updates, so that a retried batch doesn't repeat them."""
 
     async def _handle_group(self, jobs: list[Job]) -> None:
-        if updates.is_urgent(jobs[0].group):
-            await self._handle_urgent_group(jobs)
-            return
-        envelopes = list(_read_in_order(jobs).values())
-        if self._is_flooding(envelopes[0].tg_chat_id):
-            await self._delay_next_batch(jobs)
+        group = jobs[0].group
+        jobs = sorted(jobs, key=lambda job: job.seq)
+        envelopes = [read_envelope(json.loads(job.payload)) for job in jobs]
         try:
-            await self._handle_chat(envelopes)
+            if updates.is_urgent(group):
+                await self._handle_admin_commands(envelopes)
+            else:
+                await self._throttle_if_flooding(group, envelopes)
+                await self._handle_chat(envelopes)
         except Exception:  # retry only the updates that were not handled
-            lanes = self._services.updates.of(jobs[0].group)
-            await lanes.complete(job for job in jobs if job.id in self._handled)
+            handled = [job for job in jobs if job.id in self._handled]
+            await self._services.updates.of(group).complete(handled)
             raise
 
-    async def _delay_next_batch(self, jobs: Sequence[Job]) -> None:
-        """Throttle a chat by delaying its next batch.
+    async def _throttle_if_flooding(self, group: str, batch: Sequence[Envelope]) -> None:
+        """Throttle a flooding chat by delaying its next batch.
 
         The delay is only set when a batch is handled, so it can't accumulate and starve the chat.
         """
-        group = jobs[0].group
-        hold_ms = min(len(jobs) * _HOLD_PER_UPDATE_MS, _MAX_HOLD_MS)
-        await self._services.updates.of(group).hold(group, hold_ms)
+        if self._is_flooding(batch[0].tg_chat_id):
+            hold_ms = min(len(batch) * _HOLD_PER_UPDATE_MS, _MAX_HOLD_MS)
+            await self._services.updates.of(group).hold(group, hold_ms)
 
-    async def _handle_urgent_group(self, claimed: list[Job]) -> None:
-        """Handle the claimed admin commands together with those still queued for the chat.
-
-        Jobs are claimed round-robin by sender, but commands from different admins must run in
-        arrival order. Reading unclaimed jobs is safe because this worker has exclusive access to
-        the group. They have no lease to complete, so they are deleted once they are done.
-        """
-        group = claimed[0].group
-        lanes = self._services.updates.of(group)
-        waiting = await lanes.inspector.browse(
-            State.WAITING, group, _MAX_ADMIN_COMMANDS - len(claimed)
-        )
-        done_ids = set()
-        try:
-            async for job_id in self._run_admin_commands(_read_in_order([*claimed, *waiting])):
-                done_ids.add(job_id)
-        except Exception:  # retry only the commands that are not done
-            await lanes.drain_by_id(job.id for job in waiting if job.id in done_ids)
-            await lanes.complete(job for job in claimed if job.id in done_ids)
-            raise
-        await lanes.drain_by_id(job.id for job in waiting if job.id in done_ids)
-        # ``BatchWorker`` completes the claimed jobs that we don't release.
-        await lanes.release(job for job in claimed if job.id not in done_ids)
-
-    async def _run_admin_commands(self, commands: dict[str, Envelope]) -> AsyncIterator[str]:
-        """Run commands from admins in order, and move those from non-admins to the backlog.
-
-        Yield the job ID of each command once it is done. The others run in the next batch.
-        """
-        admin_job_ids, other_job_ids = await self._split_by_rights(commands)
-        # If non-admins filled the batch, an earlier command from an admin may still be queued.
-        may_be_incomplete = other_job_ids and len(commands) == _MAX_ADMIN_COMMANDS
-        if not may_be_incomplete:
-            for job_id in admin_job_ids:
-                await self._handle_once(commands[job_id])
-                # Store the idempotency key even if the command was rejected. Otherwise a
-                # redelivered /resume could end a later pause.
-                await requests.mark_processed(self._services, commands[job_id].request_id)
-                yield job_id
-        await self._move_to_backlog([commands[job_id] for job_id in other_job_ids])
-        for job_id in other_job_ids:
-            yield job_id
-
-    async def _split_by_rights(self, commands: dict[str, Envelope]) -> tuple[list[str], list[str]]:
-        """Return the job IDs of the commands from admins, and of those from other members."""
-        (tg_chat_id,) = {each.tg_chat_id for each in commands.values()}
-        tg_sender_ids = {each.tg_sender_id for each in commands.values()}
-        non_admin_ids = await self._admins.find_non_admins(tg_chat_id, tg_sender_ids)
-        other_job_ids = [
-            key for key, each in commands.items() if each.tg_sender_id in non_admin_ids
-        ]
-        return [key for key in commands if key not in other_job_ids], other_job_ids
+    async def _handle_admin_commands(self, commands: Sequence[Envelope]) -> None:
+        """Run the commands from admins in order, and move the others to the chat backlog."""
+        tg_sender_ids = {each.tg_sender_id for each in commands}
+        non_admin_ids = await self._admins.find_non_admins(commands[0].tg_chat_id, tg_sender_ids)
+        from_members = [each for each in commands if each.tg_sender_id in non_admin_ids]
+        from_admins = [each for each in commands if each.tg_sender_id not in non_admin_ids]
+        for command in from_admins:
+            await self._handle_once(command)
+            # Store the idempotency key even if the command was rejected. Otherwise a redelivered
+            # /resume could end a later pause.
+            await requests.mark_processed(self._services, command.request_id)
+            self._handled[command.urgent_job_id] = None
+        await self._move_to_backlog(from_members)
 
     async def _move_to_backlog(self, envelopes: Sequence[Envelope]) -> None:
         try:
@@ -207,12 +167,6 @@ class UpdateWorker(PartitionWorkers):
             if self.is_outage:  # fail fast instead of letting each command time out
                 raise UnreachableError("Redis or the database is unavailable")
             await self._processor.process(envelope.update)
-
-
-def _read_in_order(jobs: Iterable[Job | Record]) -> dict[str, Envelope]:
-    """Decode the updates in the jobs and return them by job ID, in arrival order."""
-    in_order = sorted(jobs, key=lambda job: job.seq)
-    return {job.id: read_envelope(json.loads(job.payload)) for job in in_order}
 
 
 def _split_into_steps(envelopes: Sequence[Envelope]) -> Iterator[Iterable[list[Envelope]]]:

@@ -6,6 +6,8 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
 
+from cachetools import TTLCache
+
 from bot.telegram.client.admins import ChatAdmins
 from bot.telegram.inbound.parsing.envelopes import Envelope, UpdateKind
 from bot.telegram.inbound.routing.refusals import RefusedUpdates
@@ -22,6 +24,8 @@ class UpdateQueue:
         self._queues = services.updates
         self._admins = admins
         self._refused = RefusedUpdates(services)
+        self._reserve_used = TTLCache[tuple[int, int], int](10_000, ttl=60)
+        """The number of admin commands admitted to a full group, by chat and sender."""
 
     async def enqueue(self, envelopes: Sequence[Envelope], chat_cap: int) -> None:
         """Enqueue updates, dropping any whose chat or sender has reached its queue limit."""
@@ -41,13 +45,22 @@ class UpdateQueue:
         """Enqueue admin commands in the urgent group of each chat, and return any rejected.
 
         A full group still accepts a few commands per sender, so a flood can't lock out an admin.
+        They join the same lane as the others, so they can't overtake an earlier command.
         """
-        stored = await self._queues.enqueue_many(map(_build_urgent_job, envelopes))
+        jobs = map(_build_urgent_job, envelopes)
+        stored = await self._queues.enqueue_many(jobs, lane_cap=updates.URGENT_CAP)
         overflow = [each for each in envelopes if each.urgent_job_id not in stored]
-        jobs = map(_build_urgent_job, overflow)
-        reserved = updates.RESERVED_ADMIN_COMMANDS
-        stored = await self._queues.enqueue_many(jobs, cap=NO_CAP, lane_cap=reserved)
+        jobs = map(_build_urgent_job, filter(self._try_use_reserve, overflow))
+        stored = await self._queues.enqueue_many(jobs, cap=NO_CAP, lane_cap=NO_CAP)
         return [each for each in overflow if each.urgent_job_id not in stored]
+
+    def _try_use_reserve(self, command: Envelope) -> bool:
+        sender = command.tg_chat_id, command.tg_sender_id
+        used = self._reserve_used.get(sender, 0)
+        if used >= updates.RESERVED_ADMIN_COMMANDS:
+            return False
+        self._reserve_used[sender] = used + 1
+        return True
 
     async def _find_urgent(self, envelopes: Sequence[Envelope]) -> list[Envelope]:
         """Return admin commands, except from known non-admins. Uses one Redis call per chat."""
@@ -71,7 +84,7 @@ def build_job(envelope: Envelope) -> Submission:
     """
     lane = updates.lane_of_sender(envelope.tg_sender_id)
     if envelope.kind is UpdateKind.MEMBERSHIP:
-        lane = updates.MEMBERSHIP_LANE
+        lane = updates.SHARED_LANE
     payload = json.dumps(envelope.update, separators=(",", ":")).encode()
     group = updates.group_of_chat(envelope.tg_chat_id)
     return Submission(group=group, lane=lane, job_id=envelope.job_id, payload=payload)
@@ -79,4 +92,6 @@ def build_job(envelope: Envelope) -> Submission:
 
 def _build_urgent_job(envelope: Envelope) -> Submission:
     group = updates.urgent_group_of_chat(envelope.tg_chat_id)
-    return replace(build_job(envelope), group=group, job_id=envelope.urgent_job_id)
+    return replace(
+        build_job(envelope), group=group, lane=updates.SHARED_LANE, job_id=envelope.urgent_job_id
+    )

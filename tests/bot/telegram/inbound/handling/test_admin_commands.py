@@ -12,6 +12,7 @@ from engine.game.messages import AdminAction, Reason, Refusal
 from engine.service.core.context import Services
 from engine.service.core.updates import (
     RESERVED_ADMIN_COMMANDS,
+    URGENT_CAP,
     group_of_chat,
     urgent_group_of_chat,
 )
@@ -104,17 +105,18 @@ async def test_other_admin_commands_bypass_chat_backlog(
 
 
 async def test_admin_can_pause_while_members_flood_the_queue_with_pause_commands(
-    chat_cap: int, services: Services, inbox: Inbox, playing: Room, group: Chat
+    services: Services, inbox: Inbox, playing: Room, group: Chat
 ) -> None:
     """The admin list isn't cached yet, so every /pause in the flood is queued as urgent."""
     await stop_backlog(services, group)
     flood = build_crowd_updates(group, "/pause", people=20, each=20)
     await inbox.store(flood + build_updates(group, group.owner, "/pause"))
-    assert await services.updates.count_jobs() == chat_cap + 5 * RESERVED_ADMIN_COMMANDS + 1
+    admitted = URGENT_CAP + 15 * RESERVED_ADMIN_COMMANDS
+    assert await services.updates.count_jobs() == admitted + 1
     await handle_urgent(services, inbox, group)
     assert await is_paused(playing)
-    assert await services.updates.count_jobs() == chat_cap
-    assert read_counter(services, "rejections", bound="inbox_full") == len(flood) - chat_cap
+    assert await services.updates.count_jobs() == admitted
+    assert read_counter(services, "rejections", bound="inbox_full") == len(flood) - admitted
 
 
 async def test_non_admin_commands_need_one_lookup_per_poll_and_are_not_prioritized(
@@ -151,7 +153,9 @@ async def test_new_admin_is_prioritized_despite_stale_admin_cache(
     assert await is_paused(playing)
 
 
-@pytest.mark.parametrize(("members", "busy_chats"), [(0, 0), (98, 0), (0, 20)])
+@pytest.mark.parametrize(
+    ("members", "busy_chats"), [(0, 0), (URGENT_CAP - 2, 0), (URGENT_CAP - 1, 0), (0, 20)]
+)
 async def test_commands_of_several_admins_keep_their_order(
     services: Services, playing: Room, group: Chat, ben: User, *, members: int, busy_chats: int
 ) -> None:

@@ -33,6 +33,7 @@ from testbed.waiting import wait_until
 from tests.bot.running import RunBot, wait_until_idle
 from tests.bot.telegram.inbound.entry import (
     build_crowd_updates,
+    build_press,
     build_tapped_guess,
     build_updates,
     build_winning_presses,
@@ -356,10 +357,11 @@ async def test_account_deletion_removes_queued_updates_in_all_chats(
     for chat, user in (group, ana), (group, ben), (group.telegram.private(ben), ben):
         await inbox.store(build_updates(chat, user, "/top"))
     await inbox.store(build_updates(group, ben, "/settings"))  # waits in the urgent group
+    await inbox.store([await build_press(group, user, "c:pause:on") for user in (ana, ben)])
     request = Room(services, group.id).press(Account(ben.id, "Ben"))
     offer = DeletionOffer(ben.id, services.clock.now_ms() // 1_000 + 60)
     assert await accept_deletion(services, request, offer) is Outcome.DELETED
-    assert await services.updates.count_jobs() == 1
+    assert await services.updates.count_jobs() == 2
     chat_group = group_of_chat(group.id)
     (left,) = await services.updates.of(chat_group).inspector.browse(State.WAITING, chat_group)
     assert b"Ana" in left.payload
