@@ -51,18 +51,23 @@ class OverloadDetector:
             self.behind_ms += elapsed_ms
         if is_full:
             self._updates_in_full_polls += updates
-        is_delayed = sent_ms is None or self._track_delay(sent_ms, elapsed_ms)
+        is_delayed = True  # unless a message date shows otherwise
+        if sent_ms is not None:
+            self._advance_target(sent_ms, elapsed_ms)
+            is_delayed = not self._is_keeping_up(sent_ms)
         starts = self._updates_in_full_polls > _BURST and is_delayed
         continues = self.is_overloaded and is_full_again
         if starts or continues:
             self._overload_ends_ms = now_ms + _RECOVERY_MS
 
-    def _track_delay(self, sent_ms: int, elapsed_ms: int) -> bool:
-        """Return False if a message date shows that the delay is short, or is shrinking fast."""
+    def _advance_target(self, sent_ms: int, elapsed_ms: int) -> None:
         if self.behind_ms:
             self._target_ms = max(self._target_ms + _CATCH_UP_SPEED * elapsed_ms, sent_ms)
         else:  # a new backlog starts with its slack used up, so it must show that it is shrinking
             self._target_ms = sent_ms + _CATCH_UP_SLACK_MS
+
+    def _is_keeping_up(self, sent_ms: int) -> bool:
+        """Return whether a message date shows that the delay is short, or is shrinking fast."""
         is_catching_up = self._target_ms - sent_ms < _CATCH_UP_SLACK_MS
         is_fresh = 0 <= self._polled_ms - sent_ms < _FRESH_MS  # a future date shows nothing
-        return not is_fresh and not is_catching_up
+        return is_fresh or is_catching_up

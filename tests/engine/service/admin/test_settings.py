@@ -23,7 +23,7 @@ from engine.service.daily.groups import read_standings
 from engine.service.play.intake import GuessIntake
 from engine.service.privacy import accept_deletion
 from engine.store import rounds
-from engine.store.daily import read_player_zone
+from engine.store.daily import find_player_zone
 from testbed.room import ANA, BEN, MIRA, Room, or_refusal, score_all, unsent
 from tests.engine.service.daily.playing import play_from, private_chat
 from tests.engine.service.deleting import press_delete
@@ -100,7 +100,7 @@ async def test_private_settings_menu_uses_player_time_zone(services: Services) -
     await private_chat(services, ANA).choose(Setting.ZONE, "Pacific/Auckland")
     player_id = await register_player(services, ANA)
     async with services.database.reading() as sql:
-        assert await read_player_zone(sql, player_id) == "Pacific/Auckland"
+        assert await find_player_zone(sql, player_id) == "Pacific/Auckland"
 
 
 async def test_commands_from_ignored_player_get_no_reply(room: Room) -> None:
