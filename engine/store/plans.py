@@ -1,10 +1,11 @@
 """Queries for plans (named sets of room limits) and the global pause."""
 
 from dataclasses import asdict
+from operator import attrgetter
 
 import sqlalchemy as sa
 
-from engine.game.model import Limits
+from engine.game.model import LIMITS, Limits
 from engine.ids import RoomId
 from engine.store.statements import Connection, insert_new, insert_rows, replace_conflicts
 from engine.store.tables import global_pause, plans, rooms
@@ -13,7 +14,7 @@ from engine.store.tables import global_pause, plans, rooms
 async def get_all(sql: Connection) -> dict[str, Limits]:
     """Return a mapping of plan names to limits, sorted by name."""
     found = await sql.execute(sa.select(plans).order_by(plans.c.name))
-    return {row.name: Limits(row.weight, row.ceiling, row.cap, row.player_cap) for row in found}
+    return {row.name: Limits(*attrgetter(*LIMITS)(row)) for row in found}
 
 
 async def save(sql: Connection, name: str, limits: Limits) -> None:

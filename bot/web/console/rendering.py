@@ -16,6 +16,7 @@ from bot.texts.operators import (
 )
 from bot.web.console.trends import WINDOW_S, Point
 from bot.web.logo import LOGO_URL
+from engine.game.model import LIMITS
 from engine.service.core.limits import SCORING_BATCH
 
 
@@ -60,6 +61,7 @@ def load_templates() -> Environment:
         place_points=place_points,
     )
     templates.globals["SCORING_BATCH"] = SCORING_BATCH
+    templates.globals["LIMITS"] = LIMITS
     templates.globals["LOGO_URL"] = LOGO_URL
     return templates
 

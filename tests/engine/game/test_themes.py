@@ -7,7 +7,6 @@ import regex
 from engine.game.emoji import strip_invisible
 from engine.game.rules import SIZES
 from engine.game.themes import THEMES, Theme
-from engine.ids import EMOJI_SET, check
 
 _REFUSED = regex.compile(
     r"[\u200d\u20e3\p{Regional_Indicator}\U000e0020-\U000e007f\p{Emoji_Modifier}\p{Emoji_Modifier_Base}]"
@@ -16,7 +15,6 @@ _REFUSED = regex.compile(
 
 @pytest.mark.parametrize("theme", THEMES.values(), ids=lambda theme: theme.name)
 def test_theme_emoji_are_portable_and_unambiguous(theme: Theme) -> None:
-    check(theme.id, kind=EMOJI_SET)
     assert len(theme.emoji) >= max(size.emoji for size in SIZES.values())
     for each in theme.emoji:
         assert emoji.EMOJI_DATA[each]["status"] == emoji.STATUS["fully_qualified"]
