@@ -65,3 +65,13 @@ async def test_alternating_rules_and_board_reposts_the_board_silently(
         await group.send(ben, command)
     await wait_until_idle(group.telegram, redis)
     assert [board.is_silent for board in live_boards(group)] == [False, True, True]
+
+
+async def test_help_links_to_the_admin_commands_and_both_pages_can_share_a_message(
+    redis: Redis, group: Chat, ben: User
+) -> None:
+    async with hold_messages(group.telegram, redis):
+        for command in ("/help", "/adminhelp"):
+            await group.send(ben, command)
+    reply = await group.wait_for("For admins: /pause · /adminhelp")
+    assert reply.text.count("/ignore · ") == 1

@@ -71,7 +71,9 @@ async def test_help_lists_the_commands_of_the_menu(
         await wait_until(lambda: telegram.descriptions, "the menus are published")
         await group.send(ana, "/help")
         help_page = await group.wait_for("Commands")
-    listed = re.findall(r"^/(\w+)", help_page.text, re.MULTILINE)
+        await group.send(ana, "/adminhelp")
+        admin_page = await group.wait_for("/ignore")
+    listed = re.findall(r"^/(\w+)", f"{help_page.text}\n{admin_page.text}", re.MULTILINE)
     commands = telegram.commands["all_private_chats"] + telegram.commands["all_chat_administrators"]
     menu = {command["command"] for command in commands}
     assert sorted(listed) == sorted(menu)
