@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Final, TypeVar, overload
 
 MAX_RECOVERY_S: Final = 15
-"""The documented 10 s for a reply after a server fails, plus 5 s because tests share the CPU."""
+"""The documented time for a reply after a server fails."""
 TIMEOUT_S: Final = 30
 """Generous enough for a busy machine. Performance is checked by the benchmarks."""
 

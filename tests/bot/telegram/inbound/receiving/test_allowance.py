@@ -117,7 +117,7 @@ def test_overload_is_shed_until_the_queue_is_short_and_only_flooders_lose_texts(
     players = [play("ordinary", tg_user_id, 6, 40) for tg_user_id in range(5)]
     players.append(play("fast", 5, 2, 40))
     bot.receive(flood(rate, 40, rooms=rooms, accounts=rate), *players)
-    assert bot.find_max_delay_s(since_s=30) < 1
+    assert bot.find_max_delay_s(since_s=30) < 0.7
     assert {text.role for text in bot.dropped} == {"flooder"}
     assert bot.max_behind_ms < 30_000
 
@@ -266,7 +266,7 @@ def test_first_text_after_a_silence_does_not_outrank_ordinary_players() -> None:
 @pytest.mark.slow
 def test_crowd_at_a_normal_pace_loses_nothing_even_if_polling_never_catches_up() -> None:
     bot = Bot(capacity=1_000, round_trip_ms=100)
-    bot.receive(flood(1_500, 15), flood(80, 15, accounts=400, role="crowd"))
+    bot.receive(flood(1_500, 30), flood(80, 30, accounts=400, role="crowd"))
     assert bot.count_dropped("crowd") == 0
 
 
