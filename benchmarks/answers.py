@@ -23,7 +23,7 @@ _SLOW_MODE_S: Final = 10
 _SLOW_MODE_GUESSES: Final = 3
 """Guesses per interval. At this rate, the board must be resent faster than slow mode allows."""
 _GLOBAL_RATE: Final = 30
-_HICCUP_AT_S: Final = 5
+_OUTAGE_AT_S: Final = 5
 _RECOVERY_S: Final = 15
 
 
@@ -31,7 +31,7 @@ _RECOVERY_S: Final = 15
 class _Plan:
     """The parameters of a scenario. ``slow_groups`` are additional groups in slow mode.
 
-    If ``hiccup_s`` is set, Telegram returns HTTP 429 for that long, and latency is measured from
+    If ``outage_s`` is set, Telegram returns HTTP 429 for that long, and latency is measured from
     ``_RECOVERY_S`` after those errors begin.
     """
 
@@ -39,7 +39,7 @@ class _Plan:
     limit: GlobalLimit = GlobalLimit.NONE
     slow_groups: int = 0
     holds_slow_mode: bool = False
-    hiccup_s: int = 0
+    outage_s: int = 0
     duration_s: int = 60
 
 
@@ -47,7 +47,7 @@ class _Plan:
 class _Run:
     p95_ms: float
     messages_per_s: float
-    refused_percent: float
+    rejected_percent: float
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
@@ -62,7 +62,7 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
     yield from _report_waits("plus 100 in slow mode with delayed responses", held, aim)
     many = _Plan(groups=1_000, duration_s=35)
     yield from _report_waits("no global limit", many)
-    yield from _report_waits("after 4 s of HTTP 429 errors", replace(many, hiccup_s=4), aim)
+    yield from _report_waits("after 4 s of HTTP 429 errors", replace(many, outage_s=4), aim)
     yield from _report_rate("returns HTTP 429", _Plan(limit=GlobalLimit.REFUSE))
     yield from _report_rate("bans the bot", _Plan(limit=GlobalLimit.BAN, duration_s=120))
     yield from _report_rate("delays responses", _Plan(limit=GlobalLimit.HOLD))
@@ -84,7 +84,7 @@ def _report_rate(case: str, plan: _Plan) -> Iterator[Figure]:
         f"{title}: messages sent", "/s", [run.messages_per_s for run in runs]
     )
     yield compare_with_baseline(
-        f"{title}: requests rejected", "%", [run.refused_percent for run in runs]
+        f"{title}: requests rejected", "%", [run.rejected_percent for run in runs]
     )
 
 
@@ -100,16 +100,16 @@ async def _play(python: str, plan: _Plan) -> _Run:
         timed_from_s = time.monotonic()
         playing = [repeat_steadily(group.type_guess) for group in groups]
         playing += map(_type_in_slow_mode, slow_groups)
-        if plan.hiccup_s:
-            playing.append(_refuse_sends(telegram, plan.hiccup_s))
-            timed_from_s += _HICCUP_AT_S + _RECOVERY_S
+        if plan.outage_s:
+            playing.append(_reject_sends(telegram, plan.outage_s))
+            timed_from_s += _OUTAGE_AT_S + _RECOVERY_S
         async with run_in_background(playing):
             await asyncio.sleep(plan.duration_s)
         return _summarize(telegram, groups, plan.duration_s, timed_from_s)
 
 
-async def _refuse_sends(telegram: FakeTelegram, duration_s: int) -> None:
-    await asyncio.sleep(_HICCUP_AT_S)
+async def _reject_sends(telegram: FakeTelegram, duration_s: int) -> None:
+    await asyncio.sleep(_OUTAGE_AT_S)
     faults = [Fault(it, times=10**9, retry_after_s=5) for it in ("sendMessage", "editMessageText")]
     telegram.faults += faults
     await asyncio.sleep(duration_s)
@@ -134,11 +134,11 @@ def _summarize(
 ) -> _Run:
     guesses = select_since(timed_from_s, (group.guesses for group in groups))
     sent = _count_calls(telegram, 200)
-    refused = _count_calls(telegram, 429)
+    rejected = _count_calls(telegram, 429)
     return _Run(
         p95_ms=1_000 * compute_percentile(guesses, 95).value_s,
         messages_per_s=sent / duration_s,
-        refused_percent=100 * refused / (sent + refused),
+        rejected_percent=100 * rejected / (sent + rejected),
     )
 
 

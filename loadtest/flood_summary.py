@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from loadtest.measurements import Flood, percentile
 
-_REFUSALS: Final = {409, 429}
+_REJECTIONS: Final = {409, 429}
 
 
 @dataclass(slots=True)
@@ -37,7 +37,7 @@ class Response(NamedTuple):
     @property
     def is_miss(self) -> bool:
         """Whether the request got no response, or was malformed or unauthorized."""
-        is_client_error = 400 <= self.status < 500 and self.status not in _REFUSALS
+        is_client_error = 400 <= self.status < 500 and self.status not in _REJECTIONS
         return is_client_error or not self.status
 
 

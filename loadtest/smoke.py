@@ -34,7 +34,7 @@ def find_problems(folder: Path) -> list[str]:
         "lost or rejected in the flooding room": run["flood"]["refused"],
         "without a reply": sum(not guess["is_answered"] for guess in run["measured"]["guesses"]),
     }
-    return [f"guesses {fate}: {count}" for fate, count in counts.items() if count]
+    return [f"guesses {outcome}: {count}" for outcome, count in counts.items() if count]
 
 
 def _check() -> None:

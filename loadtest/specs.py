@@ -157,7 +157,7 @@ class RunSpec:
     @property
     def may_shed(self) -> bool:
         """Whether the bot is allowed to shed load in this run."""
-        return not self.flood.is_honest and self.via == "polling" and self.rate > MUST_READ_RATE
+        return not self.flood.is_legitimate and self.via == "polling" and self.rate > MUST_READ_RATE
 
     @property
     def counts_from_fetch(self) -> bool:

@@ -7,7 +7,7 @@ from typing import TypeVar
 from sqlalchemy import select
 
 from bot.dispatcher import CommandDispatcher
-from engine.game.messages import OutgoingMessage, Refusal, RefusedError
+from engine.game.messages import OutgoingMessage, RejectedError, Rejection
 from engine.game.model import Account, ChatLocation, Room as RoomModel, Round
 from engine.game.operations import Operator
 from engine.game.request_id import Press, message_request_id
@@ -65,18 +65,22 @@ class Room:
 
         return await self._commands.handle(request, text, answer, replied_to)
 
-    async def choose(self, setting: Setting, value: str, admin: Account = ANA) -> Outcome | Refusal:
+    async def choose(
+        self, setting: Setting, value: str, admin: Account = ANA
+    ) -> Outcome | Rejection:
         """Press a button of the settings menu."""
         choice = Choice(setting, value)
-        return await or_refusal(change_setting(self.services, self.press(admin), choice, menu_id=1))
+        return await or_rejection(
+            change_setting(self.services, self.press(admin), choice, menu_id=1)
+        )
 
-    async def run(self, press: Request, text: str) -> Outcome | Refusal:
+    async def run(self, press: Request, text: str) -> Outcome | Rejection:
         """Handle an admin's press of a command's button."""
 
         async def is_admin() -> bool:
             return True
 
-        return await or_refusal(self._commands.run(press, text, is_admin))
+        return await or_rejection(self._commands.run(press, text, is_admin))
 
     def press(self, account: Account) -> Request:
         """Return the request of a new button press."""
@@ -125,12 +129,12 @@ class Room:
         ]
 
 
-async def or_refusal(call: Awaitable[M]) -> M | Refusal:
-    """Return the result of a call, or the refusal that it raises."""
+async def or_rejection(call: Awaitable[M]) -> M | Rejection:
+    """Return the result of a call, or the rejection that it raises."""
     try:
         return await call
-    except RefusedError as error:
-        return error.refusal
+    except RejectedError as error:
+        return error.rejection
 
 
 async def score_all(services: Services) -> int:

@@ -18,7 +18,7 @@ from bot.runtime import redis_dump, valkey
 from bot.runtime.startup import SQLITE_FILE, connect_database
 from bot.settings import Settings
 from engine.lanes.clients import connect
-from engine.store.sqlite import find_damage
+from engine.store.sqlite import find_corruption
 
 _MANIFEST: Final = "manifest.json"
 _KEYS: Final = "redis.jsonl"
@@ -61,13 +61,13 @@ def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) 
         WrongSchemaError: If it is too old, because no version could restore that backup.
     """
     original = settings.data_dir / SQLITE_FILE
-    damage = find_damage(original)
-    if damage is not None:
+    corruption = find_corruption(original)
+    if corruption is not None:
         raise ProgramError(
-            f"backup failed: {original} is damaged ({damage}); keep your existing backups and "
+            f"backup failed: {original} is damaged ({corruption}); keep your existing backups and "
             "restore the latest one"
         )
-    asyncio.run(_refuse_old_schema(original))
+    asyncio.run(_reject_old_schema(original))
     # Save the queue first. Scoring moves guesses from the queue to the database, so the opposite
     # order could miss a guess in both copies.
     job_count = _save_keys(settings, redis_url, folder)
@@ -86,7 +86,7 @@ def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) 
     return file
 
 
-async def _refuse_old_schema(file: Path) -> None:
+async def _reject_old_schema(file: Path) -> None:
     async with connect_database(f"sqlite:///{file}"):
         pass  # connecting checks the revision
 
@@ -130,9 +130,11 @@ def unpack(file: Path, folder: Path) -> Unpacked:
             f"cannot restore {file} ({error}); check that it is a complete backup, and that there "
             "is enough disk space to extract it"
         ) from None
-    damage = find_damage(unpacked.database)
-    if damage is not None:
-        raise ProgramError(f"the database in {file} is damaged ({damage}); restore an older backup")
+    corruption = find_corruption(unpacked.database)
+    if corruption is not None:
+        raise ProgramError(
+            f"the database in {file} is damaged ({corruption}); restore an older backup"
+        )
     return unpacked
 
 

@@ -167,7 +167,9 @@ class EmbeddedValkey:
                     time.sleep(_POLL_S)
                 else:
                     return
-        valkey_files.refuse_damage(self.data_dir, binary, self._log.read_text(errors="replace"))
+        valkey_files.reject_corrupt_files(
+            self.data_dir, binary, self._log.read_text(errors="replace")
+        )
         raise ProgramError(f"the embedded Valkey did not start; {self._read_log_tail()}")
 
     def check_reachable(self) -> None:

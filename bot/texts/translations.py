@@ -19,17 +19,17 @@ without its arguments.
 """
 _CODE_TAG: Final = re.compile(r"</?code>")
 
-Sentences = Mapping[str, str]
+Strings = Mapping[str, str]
 """Translation strings by key, with placeholders in ``str.format`` syntax."""
 
 
-def _read_sentences(path: Path) -> Sentences:
+def _read_strings(path: Path) -> Strings:
     in_python = _PLACEHOLDER.sub(r"{\1}", path.read_text(encoding="utf-8"))
-    sentences: dict[str, str] = json.loads(in_python)
-    if sentences.get("miniapp_direction") == "rtl":
-        for key, sentence in sentences.items():
-            sentences[key] = _COMMAND.sub(lambda found: isolate_command(found[0]), sentence)
-    return sentences
+    strings: dict[str, str] = json.loads(in_python)
+    if strings.get("miniapp_direction") == "rtl":
+        for key, sentence in strings.items():
+            strings[key] = _COMMAND.sub(lambda found: isolate_command(found[0]), sentence)
+    return strings
 
 
 def isolate_command(command: str) -> str:
@@ -46,17 +46,17 @@ def strip_code_tags(sentence: str) -> str:
     return _CODE_TAG.sub("", sentence)
 
 
-def _read_translations() -> Mapping[str, Sentences]:
+def _read_translations() -> Mapping[str, Strings]:
     """Load all languages. Untranslated strings fall back to English."""
     folder = Path(__file__).parent / "languages"
-    english = _read_sentences(folder / f"{ENGLISH}.json")
+    english = _read_strings(folder / f"{ENGLISH}.json")
     translations = {}
     for path in sorted(folder.glob("*.json")):
-        translations[path.stem] = {**english, **_read_sentences(path)}
+        translations[path.stem] = {**english, **_read_strings(path)}
     return translations
 
 
-TRANSLATIONS: Final[Mapping[str, Sentences]] = _read_translations()
+TRANSLATIONS: Final[Mapping[str, Strings]] = _read_translations()
 """Translation strings by lowercase language tag, such as ``en`` or ``pt-br``."""
 
 
@@ -73,11 +73,11 @@ def find_plural(language: str, key: str, count: int) -> str:
     Plural rules come from CLDR: https://cldr.unicode.org/index/cldr-spec/plural-rules
     """
     form = get_locale(language).plural_form(count)
-    sentences = TRANSLATIONS[language]
+    strings = TRANSLATIONS[language]
     for name in (f"{key}_{form}", f"{key}_other"):
-        if name in sentences:
-            return sentences[name]
-    return sentences[key]
+        if name in strings:
+            return strings[name]
+    return strings[key]
 
 
 def find_language(tag: str | None) -> str:

@@ -12,19 +12,19 @@ class Failures:
     """Tracks which jobs and groups have failed on this worker, and whether it may be unhealthy.
 
     Attributes:
-        may_be_sick: True if a handler call took a long time to fail, and no call has succeeded
+        may_be_unhealthy: True if a handler call took a long time to fail, and no call has succeeded
             since it started.
     """
 
     def __init__(self) -> None:
         self._failing_ids = LRUCache[str, None](10_000)
         self._last_success_s = 0.0
-        self.may_be_sick = False
+        self.may_be_unhealthy = False
 
     def record_success(self, jobs: Iterable[Job]) -> None:
         """Mark the worker as healthy, and clear the failures for these jobs and their groups."""
         self._last_success_s = time.monotonic()
-        self.may_be_sick = False
+        self.may_be_unhealthy = False
         if not self._failing_ids:
             return
         for job in jobs:
@@ -45,7 +45,7 @@ class Failures:
         ``started_s`` is the monotonic start time of the failed call.
         """
         if self._last_success_s < started_s:
-            self.may_be_sick = True
+            self.may_be_unhealthy = True
 
     def find_failing_groups(self, jobs: Iterable[Job]) -> set[str]:
         """Return the group IDs of jobs where either the job or its group is marked as failing."""

@@ -91,7 +91,7 @@ class PostgresServer:
     def start(self) -> None:
         """Start the server and wait until it is ready. Must be called from the main thread."""
         deadline_s = time.monotonic() + _START_S
-        while not self._is_answering():
+        while not self._is_responding():
             if time.monotonic() > deadline_s:
                 raise ProgramError(
                     f"PostgreSQL did not start: {read_last_line(self.log.read_text())}"
@@ -106,7 +106,7 @@ class PostgresServer:
         self.kill()
         self.start()
 
-    def _is_answering(self) -> bool:
+    def _is_responding(self) -> bool:
         if self.pid is None:
             return False
         try:

@@ -16,7 +16,7 @@ class Link:
 
     def __init__(self, client: asyncio.StreamWriter) -> None:
         self.client = client
-        self.passes_requests = self.passes_answers = True
+        self.passes_requests = self.passes_responses = True
 
 
 class Proxy:
@@ -65,11 +65,11 @@ class Proxy:
                 )
             link.client.transport.abort()
 
-    def stall(self, *, only_answers: bool = False) -> None:
+    def stall(self, *, only_responses: bool = False) -> None:
         """Drop all traffic on the open connections, or only the responses."""
         for link in self._links.values():
-            link.passes_requests = only_answers
-            link.passes_answers = False
+            link.passes_requests = only_responses
+            link.passes_responses = False
 
     def silence(self) -> None:
         """Drop all bytes of open and new connections, as if the network had failed."""
@@ -95,7 +95,7 @@ class Proxy:
             writers.append(server_writer)
             await asyncio.gather(
                 self._pass(reader, server_writer, link, "passes_requests"),
-                self._pass(server_reader, writer, link, "passes_answers"),
+                self._pass(server_reader, writer, link, "passes_responses"),
             )
         except (OSError, asyncio.CancelledError):
             pass  # Python 3.11 would log a cancelled connection as an error
@@ -117,7 +117,7 @@ class Proxy:
                 if flag == "passes_requests" and len(chunk) > self.max_request_bytes:
                     link.passes_requests = False
                     self.has_dropped = True
-                if flag == "passes_answers" and self.round_trip_ms:
+                if flag == "passes_responses" and self.round_trip_ms:
                     await asyncio.sleep(self.round_trip_ms / 1_000)
                 if getattr(link, flag):
                     writer.write(chunk)

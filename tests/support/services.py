@@ -44,7 +44,7 @@ async def claim(services: Services, most: int = 200, lease_ms: int = 30_000) -> 
     return await lanes.claim(most, lease_ms)
 
 
-async def bury_all(services: Services, error: str) -> None:
+async def dead_letter_all(services: Services, error: str) -> None:
     """Fail all queued guesses until they become dead letters."""
     while jobs := await claim(services):
         for job in jobs:
@@ -86,5 +86,5 @@ async def age_jobs(services: Services, queue: str, seconds: int) -> None:
 async def slow_down(services: Services) -> None:
     """Report so many 429s that the bot slows down to 28 calls a second, for a minute."""
     await services.redis.set(redis_keys.RECENT_SLOWDOWN, "")
-    await services.redis.set(redis_keys.EXCESS_REFUSALS, 199)
-    await RateLimiter(services.redis, None).end_call(ChatLocation(-1), Priority.ANSWER, 1_000)
+    await services.redis.set(redis_keys.EXCESS_REJECTIONS, 199)
+    await RateLimiter(services.redis, None).end_call(ChatLocation(-1), Priority.REPLY, 1_000)

@@ -71,7 +71,7 @@ def _build_page(
             }
             return arrange(_build_choices(setting, labels), 1)
         case Setting.LANGUAGE:
-            labels = {tag: sentences["language"] for tag, sentences in TRANSLATIONS.items()}
+            labels = {tag: strings["language"] for tag, strings in TRANSLATIONS.items()}
             return arrange(_build_choices(setting, labels, translator.language), 2)
         case Setting.ZONE if page.offset_minutes is not None:
             labels = settings_menu.label_zones(translator, page.offset_minutes, view.now_ms)

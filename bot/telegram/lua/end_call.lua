@@ -10,7 +10,7 @@
 local log = KEYS[1]
 local pause = KEYS[2]
 local excess = KEYS[3]
-local refused_calls = KEYS[4]
+local rejected_calls = KEYS[4]
 local slowdown = KEYS[5]
 local recent_slowdown = KEYS[6]
 local all_calls = KEYS[7]
@@ -35,8 +35,8 @@ end
 
 -- Returns how many calls Telegram has accepted in the last second.
 local function count_accepted_calls()
-  call('ZREMRANGEBYSCORE', refused_calls, '-inf', now)
-  return call('ZCOUNT', all_calls, now + 1, counts_until) - call('ZCARD', refused_calls)
+  call('ZREMRANGEBYSCORE', rejected_calls, '-inf', now)
+  return call('ZCOUNT', all_calls, now + 1, counts_until) - call('ZCARD', rejected_calls)
 end
 
 -- Sets a temporary global rate limit and returns it. Returns 0 if the configured limit is already
@@ -62,15 +62,15 @@ if retry_after_ms == 0 then
 end
 
 pause_chat(pause, retry_after_ms)
-add_to_window(refused_calls)
+add_to_window(rejected_calls)
 local accepted_count = count_accepted_calls()
-local is_mostly_refused = call('ZCARD', refused_calls) > accepted_count
+local is_mostly_rejected = call('ZCARD', rejected_calls) > accepted_count
 -- Calls that were in flight when the slowdown began must not cause a second, longer one.
-if call('EXISTS', slowdown) == 1 then return { is_mostly_refused and 1 or 0, 0 } end
+if call('EXISTS', slowdown) == 1 then return { is_mostly_rejected and 1 or 0, 0 } end
 
 local excess_count = call('INCR', excess)
 call('PEXPIRE', excess, SLOWDOWN_MS)
-local is_outage = is_mostly_refused and excess_count >= OUTAGE_EXCESS
+local is_outage = is_mostly_rejected and excess_count >= OUTAGE_EXCESS
 local lowered_rate = 0
 if excess_count >= MAX_EXCESS then
   call('DEL', excess)

@@ -47,7 +47,7 @@ def classify(
             return delivery.Undeliverable(messages, error.message, _has_any(error, _TOPIC_DELETED))
         case BadRequest():  # indicates a bug in our request
             raise error
-    if _is_unanswered(error):
+    if _got_no_response(error):
         return None
     return delivery.Postponed(2_000, error.message)
 
@@ -67,7 +67,7 @@ def is_unmodified(error: BadRequest) -> bool:
     return _has_any(error, ("not modified",))
 
 
-def _is_unanswered(error: TelegramError) -> bool:
+def _got_no_response(error: TelegramError) -> bool:
     """Return whether the call got no response, in which case it may still have succeeded."""
     if isinstance(error, api.NotSentError):
         return False

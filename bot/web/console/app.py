@@ -33,7 +33,7 @@ from engine.retries import is_set_within, log_outage
 from engine.service.core.context import Services
 from engine.service.core.errors import SERVER_ERRORS, describe_error, is_bug
 from engine.service.core.limits import BadLimitError
-from engine.service.core.metrics import Rejection
+from engine.service.core.metrics import ExceededLimit
 from engine.service.core.requests import UnknownRoomError
 from engine.service.operators.actions import UnknownPlanError
 from engine.service.operators.activity import ActivityCache
@@ -73,7 +73,7 @@ class Console:
         self._templates = load_templates()
         policy = _POLICY.format(style_hash=hash_style(self._templates))
         self._headers = {**_HEADERS, "content-security-policy": policy}
-        self._requests = Quota(_REQUEST_RATE, services.metrics, Rejection.CONSOLE_RATE)
+        self._requests = Quota(_REQUEST_RATE, services.metrics, ExceededLimit.CONSOLE_RATE)
         self._streams = EventStreams(services.metrics)
         self._files = AssetFolder(Path(__file__).parent / "static")
         self._sign_in_page = self._render("enter.html")
@@ -109,7 +109,7 @@ class Console:
         except Exception as error:  # noqa: BLE001 - ``_explain`` logs bugs
             problem = _explain(error)
             if problem.status_code == HTTPStatus.UNAUTHORIZED:
-                self._services.metrics.count_rejection(Rejection.BAD_CREDENTIALS)
+                self._services.metrics.count_rejection(ExceededLimit.BAD_CREDENTIALS)
             page = self._render_problem_once(problem.status_code, problem.detail, request.method)
             response = HTMLResponse(page, problem.status_code, problem.headers)
             await response(scope, receive, send)
@@ -123,10 +123,10 @@ class Console:
     async def _authenticate(self, request: Request) -> access.Grant:
         grant = access.read_grant(self._key, request)
         self._requests.spend(grant.issued_ms)
-        await self._refuse_revoked(grant)
+        await self._reject_revoked(grant)
         return grant
 
-    async def _refuse_revoked(self, grant: access.Grant) -> None:
+    async def _reject_revoked(self, grant: access.Grant) -> None:
         if await is_link_revoked(self._services, grant.issued_ms):
             raise HTTPException(401, "Your link was revoked.")
 
@@ -145,7 +145,7 @@ class Console:
         grant = access.Grant.from_token(self._key, token)
         self._requests.spend(grant.issued_ms)
         with suppress(*SERVER_ERRORS):  # the next page load checks again and shows the error
-            await self._refuse_revoked(grant)
+            await self._reject_revoked(grant)
         return access.open_session(token, is_https=self._is_https)
 
     async def _sign_out(self, request: Request) -> Response:

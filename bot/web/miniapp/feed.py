@@ -154,12 +154,12 @@ class RoomFeed:
                 room.changed.set()  # it may have changed before the subscription
                 for reader in room.readers:
                     reader.may_have_departed = True
-            heard_at = time.monotonic()
+            received_at = time.monotonic()
             while not stop.is_set():  # redis-py can swallow a cancellation before Python 3.12
                 message = await channel.get_message(timeout=0.5)
-                silence_s = time.monotonic() - heard_at
+                silence_s = time.monotonic() - received_at
                 if message is not None:
-                    heard_at = time.monotonic()
+                    received_at = time.monotonic()
                     self._handle_message(message)
                 elif silence_s > _SILENCE_S:
                     # A firewall may have silently dropped the idle pooled connections too.

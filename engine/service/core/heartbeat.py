@@ -66,10 +66,10 @@ class HeartbeatRecord:
         scored: The number of guesses scored in the last minute, by room ID.
         scoring_latency: Scoring latencies from the last minute.
         reply_latency: Reply latencies of typed guesses from the last minute.
-        rejections: Counts keyed by minutes since the Unix epoch, then by ``Rejection`` label.
+        rejections: Counts keyed by minutes since the Unix epoch, then by ``ExceededLimit`` label.
         pending_at_telegram: The pending update count from Telegram. None without a webhook.
         polling_behind_ms: For how long every poll has been full. 0 if the process isn't polling.
-        webhook_refusal: The error message if Telegram rejected the webhook.
+        webhook_rejection: The error message if Telegram rejected the webhook.
     """
 
     roles: list[str]
@@ -81,12 +81,13 @@ class HeartbeatRecord:
     rejections: dict[str, dict[str, int]] = field(default_factory=dict)
     pending_at_telegram: int | None = None
     polling_behind_ms: int = 0
-    webhook_refusal: str | None = None
+    webhook_rejection: str | None = None
 
 
 _JSON_KEYS: Final = {name: name for name in HeartbeatRecord.__slots__} | {
     "scoring_latency": "guess_times",
     "reply_latency": "answer_times",
+    "webhook_rejection": "webhook_refusal",
 }
 """The stored key of each field. The keys never change, because other versions read them too."""
 
@@ -186,9 +187,9 @@ class Heartbeat:
 
     def _add_rejections(self, now_ms: int) -> None:
         rejections = _keep_recent(self.record.rejections, now_ms)
-        for rejection, count in self._metrics.new_rejections.items():
+        for exceeded, count in self._metrics.new_rejections.items():
             counts = rejections.setdefault(str(now_ms // _MINUTE_MS), Counter())
-            counts[rejection.name.lower()] += count
+            counts[exceeded.name.lower()] += count
         self._metrics.new_rejections.clear()
         self.record.rejections = rejections
 
@@ -232,7 +233,7 @@ class Processes:
     rejections: Counter[str] = field(default_factory=Counter)
     pending_at_telegram: int | None = None
     polling_behind_ms: int = 0
-    webhook_refusal: str | None = None
+    webhook_rejection: str | None = None
 
     def add(self, record: HeartbeatRecord, now_ms: int) -> None:
         """Merge in a heartbeat. If it is over a minute old, use only events and rejections."""
@@ -250,8 +251,8 @@ class Processes:
             self.pending_at_telegram = record.pending_at_telegram
         if record.roles and now_ms - record.written_ms < 3 * BEAT_S * 1_000:  # it hasn't crashed
             self.polling_behind_ms = max(self.polling_behind_ms, record.polling_behind_ms)
-        if record.roles and record.webhook_refusal is not None:
-            self.webhook_refusal = record.webhook_refusal
+        if record.roles and record.webhook_rejection is not None:
+            self.webhook_rejection = record.webhook_rejection
 
 
 def _keep_recent(by_minute: dict[str, dict[str, int]], now_ms: int) -> dict[str, dict[str, int]]:

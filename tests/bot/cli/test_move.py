@@ -39,7 +39,7 @@ from tests.bot.running import HOME, make_settings, open_home
 from tests.bot.telegram.inbound.entry import build_updates, open_inbox
 from tests.engine.service.daily.playing import play, private_chat
 from tests.engine.service.deleting import finish_deletions, press_delete
-from tests.support.services import bury_all, claim, contents
+from tests.support.services import claim, contents, dead_letter_all
 
 pytestmark = [
     pytest.mark.slow,
@@ -127,7 +127,7 @@ async def leave_work_in_each_state(room: Room, paused: Room) -> None:
     await room.post(await room.wrong(0))
     await score_all(services)
     await room.post(await room.wrong(1))
-    await bury_all(services, "a bug")
+    await dead_letter_all(services, "a bug")
     await room.post(await room.wrong(2))
     await claim(services, lease_ms=1)
     await room.post(await room.wrong(3), message_id=77)
@@ -166,7 +166,7 @@ async def test_move_to_postgres_preserves_all_rows_guesses_updates_and_messages(
         assert [await read_guesses(new, room) for room in rooms] == guesses
         room = Room(new, group.id)
         assert await room.post(await room.wrong(3), ANA, message_id=77) is Outcome.REPEATED
-        assert await private_chat(new, MIRA).post("/today", MIRA) is Outcome.REFUSED
+        assert await private_chat(new, MIRA).post("/today", MIRA) is Outcome.REJECTED
         assert await new.redis.zcard(redis_keys.PURGES)
         assert not await new.redis.exists(redis_keys.POLLING_LOCK)
         (played,) = await new.redis.keys("*:played:*")

@@ -95,6 +95,8 @@ async def test_pause_notices_are_deleted_only_if_board_shows_the_pause(
     await group.send(ana, "/pause 2h")
     paused = await group.wait_for("paused the game for")
     await group.send(ana, "/newgame")
-    refusal = await group.wait_for("The game is paused here")
-    await wait_until(lambda: during_round.is_deleted and refusal.is_deleted, "notices are deleted")
+    rejection = await group.wait_for("The game is paused here")
+    await wait_until(
+        lambda: during_round.is_deleted and rejection.is_deleted, "notices are deleted"
+    )
     assert (resumed.is_deleted, paused.is_deleted) == (False, False)

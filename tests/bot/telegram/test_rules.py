@@ -186,13 +186,13 @@ class Rule(NamedTuple):
     """What an action leads to. Texts are parts of the expected answer.
 
     ``post`` appears in the chat on every path. Without it the action is refused: a button or the
-    Mini App shows ``refusal`` and posts nothing, and typing gets ``typed``, or no answer.
+    Mini App shows ``rejection`` and posts nothing, and typing gets ``typed``, or no answer.
     """
 
     situation: Callable[[Scene], Awaitable[None]]
     action: Action
     post: str = ""
-    refusal: str = ""
+    rejection: str = ""
     typed: str = ""
     paths: str = "typing button mini_app"
     was_admin: bool = False
@@ -207,36 +207,36 @@ ANONYMOUS: Final = "switch off “Remain anonymous”"
 CRACKED: Final = "cracked it!"
 CRACKED_IN_RUSSIAN: Final = Renderer("ru").text("secret_was", code="")
 RULES: Final = [
-    Rule(ignored, "guess", refusal=IGNORED),
-    Rule(ignored, "/newgame", refusal=IGNORED),
-    Rule(ignored, "/today", refusal=IGNORED, paths="typing button"),
-    Rule(ignored, "/resume", refusal=IGNORED, paths="typing button"),
+    Rule(ignored, "guess", rejection=IGNORED),
+    Rule(ignored, "/newgame", rejection=IGNORED),
+    Rule(ignored, "/today", rejection=IGNORED, paths="typing button"),
+    Rule(ignored, "/resume", rejection=IGNORED, paths="typing button"),
     Rule(ignored, "/privacy", paths="typing"),
     Rule(ignored, "/deleteme", paths="typing"),
     Rule(ignored_elsewhere, "/privacy", post="What I know", paths="typing"),
     Rule(ignored_elsewhere, "/deleteme", post="Shall I delete", paths="typing"),
     # Telegram itself blocks what muted members type.
-    Rule(muted, "guess", refusal=MUTED, paths="button mini_app"),
-    Rule(muted, "/newgame", refusal=MUTED, paths="button mini_app"),
-    Rule(muted, "/today", refusal=MUTED, paths="button"),
-    Rule(muted_without_update, "guess", refusal=MUTED, paths="mini_app"),
+    Rule(muted, "guess", rejection=MUTED, paths="button mini_app"),
+    Rule(muted, "/newgame", rejection=MUTED, paths="button mini_app"),
+    Rule(muted, "/today", rejection=MUTED, paths="button"),
+    Rule(muted_without_update, "guess", rejection=MUTED, paths="mini_app"),
     Rule(unmuted, "guess", post=CRACKED),
     Rule(muted_until_bot_is_demoted, "guess", post=CRACKED, paths="button"),
-    Rule(paused, "guess", refusal=PAUSED, typed=PAUSED),
-    Rule(paused, "/newgame", refusal=PAUSED, typed=PAUSED),
-    Rule(paused, "/resume", refusal=ANONYMOUS, typed="Only this chat's", paths="typing button"),
-    Rule(other_topic, "guess", refusal=TOPIC),
-    Rule(other_topic, "/newgame", refusal=TOPIC, typed=TOPIC),
-    Rule(other_topic, "/today", refusal=TOPIC, typed=TOPIC, paths="typing button"),
+    Rule(paused, "guess", rejection=PAUSED, typed=PAUSED),
+    Rule(paused, "/newgame", rejection=PAUSED, typed=PAUSED),
+    Rule(paused, "/resume", rejection=ANONYMOUS, typed="Only this chat's", paths="typing button"),
+    Rule(other_topic, "guess", rejection=TOPIC),
+    Rule(other_topic, "/newgame", rejection=TOPIC, typed=TOPIC),
+    Rule(other_topic, "/today", rejection=TOPIC, typed=TOPIC, paths="typing button"),
     Rule(other_topic, "/privacy", post="What I know", paths="typing"),
-    Rule(admins_start, "/newgame", refusal=ANONYMOUS, typed=ADMINS_START),
+    Rule(admins_start, "/newgame", rejection=ANONYMOUS, typed=ADMINS_START),
     Rule(promoted, "/newgame", post="Round 2"),
-    Rule(demoted, "/newgame", refusal=ADMINS_START, typed=ADMINS_START, was_admin=True),
-    Rule(kicked, "/newgame", refusal=ADMINS_START, paths="button", was_admin=True),
+    Rule(demoted, "/newgame", rejection=ADMINS_START, typed=ADMINS_START, was_admin=True),
+    Rule(kicked, "/newgame", rejection=ADMINS_START, paths="button", was_admin=True),
     Rule(russian_newcomer, "/newgame", post="Раунд 1", paths="typing mini_app"),
     Rule(app_switched_to_russian, "guess", post=CRACKED_IN_RUSSIAN),
     Rule(chose_russian, "guess", post=CRACKED_IN_RUSSIAN),
-    Rule(chose_russian_and_paused, "guess", refusal="Здесь пауза", typed=PAUSED),
+    Rule(chose_russian_and_paused, "guess", rejection="Здесь пауза", typed=PAUSED),
 ]
 PATHS: Final = {"typing": by_typing, "button": by_button, "mini_app": by_mini_app}
 
@@ -289,4 +289,4 @@ async def check_path(scene: Scene, rule: Rule, path: str) -> None:
     assert expected_post in posts, path
     assert bool(posts) == bool(expected_post), posts
     if path != "typing":
-        assert rule.refusal in answer, path
+        assert rule.rejection in answer, path

@@ -16,7 +16,7 @@ from engine.game.messages import (
     Message,
     OutgoingMessage,
     Reason,
-    Refusal,
+    Rejection,
     SettingsMenu,
 )
 from engine.game.model import Pause, Room, Round
@@ -120,14 +120,14 @@ def test_win_does_not_wait_for_rounds_stopped_in_many_topics() -> None:
 
 def test_scores_and_notices_expire_with_their_round() -> None:
     late = replace(SCORE, outcome="late")
-    time_up = Refusal(Reason.TIME_IS_UP, round_id=ROUND.id)
+    time_up = Rejection(Reason.TIME_IS_UP, round_id=ROUND.id)
     outbox = Outbox()
     outbox.add(SCORE, BoardUpdate(), time_up, OVER, late, round_=None)
     assert outbox.drain() == [OVER, late]
 
 
 def test_overtaken_reply_is_dropped_only_if_it_contradicts_the_pause_state() -> None:
-    rejection = Refusal(Reason.PAUSED)
+    rejection = Rejection(Reason.PAUSED)
     assert Outbox(rejection).drain() == [rejection]
     assert Outbox(rejection, RESUMED).drain() == [RESUMED]
     outbox = Outbox()

@@ -183,7 +183,7 @@ class Model:
             return Settlement.STALE
         is_dead = self._fail(job.group + job.id, error, now, delay_ms)
         self._join([job.group], now)
-        return Settlement.BURIED if is_dead else Settlement.RETRIED
+        return Settlement.DEAD_LETTERED if is_dead else Settlement.RETRIED
 
     def extend(self, jobs: Iterable[Job], lease_ms: int, now: int) -> list[Job]:
         held = [job for job in jobs if job.lease in self.state.active]

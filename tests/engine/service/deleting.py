@@ -2,19 +2,19 @@
 
 import asyncio
 
-from engine.game.messages import DeletionOffer, Refusal
+from engine.game.messages import DeletionOffer, Rejection
 from engine.game.model import Account
 from engine.game.request_id import RequestId
 from engine.service.core.context import Outcome, Services
 from engine.service.core.requests import Request
 from engine.service.privacy import accept_deletion, continue_deletions
-from testbed.room import BEN, Room, or_refusal
+from testbed.room import BEN, Room, or_rejection
 
 
-async def press_delete(room: Room, account: Account = BEN) -> Outcome | Refusal:
+async def press_delete(room: Room, account: Account = BEN) -> Outcome | Rejection:
     offer = DeletionOffer(account.tg_user_id, room.services.clock.now_ms() // 1_000 + 60)
     request = Request(room.location, account, RequestId(f"press:{account.tg_user_id}:99"))
-    return await or_refusal(accept_deletion(room.services, request, offer))
+    return await or_rejection(accept_deletion(room.services, request, offer))
 
 
 async def finish_deletions(services: Services) -> None:

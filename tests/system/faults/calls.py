@@ -39,7 +39,7 @@ Stack = tuple[str, ...]
 
 
 class Failure(StrEnum):
-    REFUSED = "fails before it runs"
+    REJECTED = "fails before it runs"
     LOST = "runs but its response is lost"
 
 
@@ -177,7 +177,7 @@ class Calls:
         async def execute(pipeline: Any, *values: Any, **options: Any) -> Any:
             commands = [command for command, _ in pipeline.command_stack]
             call = _describe_commands(commands)
-            if self._is_due(self._find_site(call), Failure.REFUSED):
+            if self._is_due(self._find_site(call), Failure.REJECTED):
                 raise RedisConnectionError("an injected fault")
             is_blocking = _remove_blocking_timeout(pipeline)
             with nullcontext() if is_blocking else self._clock.busy():
@@ -212,7 +212,7 @@ class Calls:
     def _calling_sql(self, site: Site, driver: Any) -> Iterator[None]:
         """Inject any due fault: an SQLite disk error, or a closed or stalled PostgreSQL socket."""
         is_sqlite = isinstance(driver, sqlite3.Connection)
-        if self._is_due(site, Failure.REFUSED):
+        if self._is_due(site, Failure.REJECTED):
             if is_sqlite:
                 driver.rollback()
                 raise _build_disk_error()

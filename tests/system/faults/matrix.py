@@ -92,7 +92,7 @@ class Matrix:
     def _list_faults(self, site: Site, steps: set[int]) -> list[Fault]:
         """List the faults for a call site, in a randomly chosen step that reaches it."""
         step = random.Random(f"{self._seed} {site.id}").choice(sorted(steps))
-        failures = list(Failure) if site.is_final else [Failure.REFUSED]
+        failures = list(Failure) if site.is_final else [Failure.REJECTED]
         return [Fault(site, step, failure) for failure in failures]
 
     async def _try_fault(self, stage: Stage, action: str, fault: Fault, clean: State) -> list[str]:

@@ -74,7 +74,7 @@ async def test_round_can_be_played_with_restricted_acl_user(
         await group.send(ana, right)
         await group.wait_for("cracked it!")
     denials: Any = await redis.acl_log()
-    # redis-py tries CLIENT by itself, and ignores the refusal.
+    # redis-py tries CLIENT by itself, and ignores the rejection.
     assert [denial for denial in denials if "client|" not in str(denial["object"])] == []
 
 

@@ -258,7 +258,7 @@ async def test_global_limit_rejects_calls_over_30_per_second(
     errors = await asyncio.gather(*calls, return_exceptions=True)
     assert errors[:30] == [None] * 30
     refusals = [error for error in errors if isinstance(error, ApiError)]
-    assert {refusal.parameters["retry_after"] for refusal in refusals} == waits_s
+    assert {rejection.parameters["retry_after"] for rejection in refusals} == waits_s
 
 
 async def test_global_limit_can_delay_calls_instead_of_rejecting_them(

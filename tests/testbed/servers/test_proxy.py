@@ -26,7 +26,7 @@ async def test_proxy_can_reset_refuse_and_stall_connections(redis: Redis, redis_
         with pytest.raises(RedisConnectionError):
             await client.incr("n")
         await client.incr("n")
-        proxy.stall(only_answers=True)
+        proxy.stall(only_responses=True)
         unanswered = asyncio.ensure_future(client.set("arrived", 1))
         await wait_until(lambda: redis.exists("arrived"), "the command has arrived")
         with pytest.raises(TimeoutError):

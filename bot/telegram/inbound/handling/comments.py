@@ -11,7 +11,7 @@ from telegram import Message
 from telegram.constants import ChatType
 
 from bot.commands import Check, Command, Query
-from engine.game.messages import Reason, RefusedError
+from engine.game.messages import Reason, RejectedError
 from engine.game.request_id import is_typed
 from engine.service.admin import access
 from engine.service.core import directory
@@ -36,7 +36,7 @@ async def move_game_to_command(
     command, or the message whose button was pressed.
 
     Raises:
-        RefusedError: If the command asks for the board from a comment thread, but the round is
+        RejectedError: If the command asks for the board from a comment thread, but the round is
             running elsewhere.
     """
     if message.chat.type != ChatType.SUPERGROUP:
@@ -53,16 +53,16 @@ async def move_game_to_command(
         return
     if room is not None and await directory.read_open_round(services, room.id):
         if command.shows_board and known_post_id is not None:
-            _refuse_other_post(request, game_post_id)
+            _reject_other_post(request, game_post_id)
         return
     if command.moves_game or game_post_id is None:
         await directory.save_channel_post(services, request.location, asked_post_id)
 
 
-def _refuse_other_post(request: Request, round_post_id: int | None) -> NoReturn:
+def _reject_other_post(request: Request, round_post_id: int | None) -> NoReturn:
     if not is_typed(request.request_id):  # toasts can't contain links, so suggest /board
-        raise RefusedError(Reason.ROUND_RUNNING)
-    raise RefusedError(Reason.OTHER_POST, thread_id=round_post_id or 0)
+        raise RejectedError(Reason.ROUND_RUNNING)
+    raise RejectedError(Reason.OTHER_POST, thread_id=round_post_id or 0)
 
 
 def _find_known_post(message: Message, *, is_discussion_group: bool) -> int | None:

@@ -28,13 +28,13 @@ from bot.telegram.inbound.handling import comments, presses
 from bot.telegram.inbound.handling.languages import LastLanguages, read_language
 from bot.telegram.inbound.parsing import senders
 from bot.telegram.inbound.parsing.envelopes import RECEIVED
-from engine.game.messages import RefusedError
+from engine.game.messages import RejectedError
 from engine.game.model import Ban
 from engine.game.request_id import membership_request_id
 from engine.service.admin import bans, greetings
 from engine.service.core import chats, errors
 from engine.service.core.context import Outcome, Services
-from engine.service.core.requests import Request, post_refusal
+from engine.service.core.requests import Request, post_rejection
 from engine.service.daily.digests import stop_digests
 
 _ATTEMPTS: Final = 3
@@ -188,8 +188,8 @@ class UpdateProcessor:
             request = comments.add_reply_thread(request, command, message)
             try:
                 await comments.move_game_to_command(self._services, request, command, message)
-            except RefusedError as error:
-                return await post_refusal(self._services, request, error.refusal)
+            except RejectedError as error:
+                return await post_rejection(self._services, request, error.rejection)
         if request.location.is_private or (command is not None and command.sets_language):
             language = await read_language(self._services, message.from_user)
             request = replace(request, language=language)

@@ -15,7 +15,7 @@ from bot.telegram.client.toasts import Toast
 from bot.telegram.inbound.handling.languages import read_language
 from bot.texts.render import Renderer
 from engine.game.days import DAY_MS
-from engine.game.messages import Coverage, Reason, RefusedError, SettingsMenu
+from engine.game.messages import Coverage, Reason, RejectedError, SettingsMenu
 from engine.game.settings import OFF, Choice, MenuPage, Setting
 from engine.service.admin.access import check_admin
 from engine.service.admin.settings import change_setting, show_menu
@@ -40,7 +40,7 @@ class MenuPresses:
         """Open a page or save a setting. The toast warns if the menu edit is rate-limited.
 
         Raises:
-            RefusedError: If the sender is not an admin, the menu is over a day old, the setting
+            RejectedError: If the sender is not an admin, the menu is over a day old, the setting
                 isn't available in this chat, or the change is rejected.
         """
         menu = query.message
@@ -50,13 +50,13 @@ class MenuPresses:
         await self._apply(request, menu, action)
         # Reload the language, because this button press may have changed it.
         renderer = Renderer(await read_language(self._services, query.from_user))
-        sentences = []
+        strings = []
         if isinstance(action, Choice):
-            sentences += [renderer.text(key) for key in _list_confirmation_keys(request, action)]
+            strings += [renderer.text(key) for key in _list_confirmation_keys(request, action)]
         if wait_ms > _NOTICEABLE_MS:
             wait = renderer.render_duration(wait_ms)
-            sentences.append(renderer.text("toast_menu_waits", time=wait))
-        return Toast(" ".join(sentences))
+            strings.append(renderer.text("toast_menu_waits", time=wait))
+        return Toast(" ".join(strings))
 
     async def _apply(
         self, request: Request, menu: MaybeInaccessibleMessage, action: MenuAction
@@ -66,7 +66,7 @@ class MenuPresses:
         age_ms = self._services.clock.calendar_ms() - menu.date.timestamp() * 1_000
         is_offered = action.setting is None or action.setting.is_offered_at(request.location)
         if age_ms > _MAX_AGE_MS or not is_offered:
-            raise RefusedError(Reason.STALE_MENU)
+            raise RejectedError(Reason.STALE_MENU)
         if isinstance(action, MenuPage):
             return await show_menu(self._services, request, SettingsMenu(action, menu.message_id))
         return await change_setting(self._services, request, action, menu.message_id)

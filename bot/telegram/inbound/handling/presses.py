@@ -26,7 +26,7 @@ from bot.telegram.inbound.parsing.senders import to_account
 from bot.telegram.outbound import deletions
 from bot.texts.render import Renderer
 from engine.batcher import Batcher
-from engine.game.messages import Reason, RefusedError
+from engine.game.messages import Reason, RejectedError
 from engine.game.model import Account, ChatLocation, Room, Round
 from engine.game.request_id import Press
 from engine.game.settings import Choice, MenuPage
@@ -82,12 +82,12 @@ class PressHandler:
         request = Request(location, account, request_id, renderer.language, received_ms=received_ms)
         try:
             return await self._dispatch(query, request, renderer, action)
-        except RefusedError as error:
-            self._services.metrics.refusals.labels(error.refusal.reason).inc()
-            if error.refusal.reason is Reason.WRONG_COUNT:
-                return Toast(renderer.render_short_draft_toast(error.refusal))
+        except RejectedError as error:
+            self._services.metrics.rejection_reasons.labels(error.rejection.reason).inc()
+            if error.rejection.reason is Reason.WRONG_COUNT:
+                return Toast(renderer.render_short_draft_toast(error.rejection))
             renderer = Renderer(renderer.language, is_private=location.is_private)
-            return Toast(renderer.render_refusal_toast(error.refusal))
+            return Toast(renderer.render_rejection_toast(error.rejection))
 
     async def _find_language(self, user: User, *, is_tap: bool) -> str:
         """Return the player's language. Draft edits can't change it, so they use a cache."""
@@ -163,8 +163,8 @@ class PressHandler:
             return Toast(renderer.text("toast_sent"))
         try:
             await self._intake.submit_emoji_ids(request, round_id, state.emoji_ids)
-        except RefusedError as error:
-            if error.refusal.reason is Reason.NO_ROUND:
+        except RejectedError as error:
+            if error.rejection.reason is Reason.NO_ROUND:
                 self._open_rounds.pop(request.location.key, None)
                 return await self._answer_ended_round(query, request, renderer)
             if await self._find_open_round(request, round_id):  # avoid Redis keys for forged IDs
@@ -197,7 +197,7 @@ class PressHandler:
             rules = await read_rules(self._services, request)
             return Toast(renderer.render_rules_toast(rules), may_follow_missed_score=False)
         if query.api_kwargs.get(IS_ON_BOARD):
-            await self._remove_spare_paused_board(query, request)
+            await self._remove_duplicate_paused_board(query, request)
         command = find_command(text)
         if command is not None and isinstance(query.message, Message):
             await comments.move_game_to_command(self._services, request, command, query.message)
@@ -267,7 +267,7 @@ class PressHandler:
         if query.message is not None and query.message.message_id < (newest_board_id or 0):
             await self._remove_pressed_board(query, location)
 
-    async def _remove_spare_paused_board(self, query: CallbackQuery, request: Request) -> None:
+    async def _remove_duplicate_paused_board(self, query: CallbackQuery, request: Request) -> None:
         """Remove an outdated paused board when its only button, *Resume*, is pressed."""
         if await self._intake.find_round(request) is None:
             await self._remove_pressed_board(query, request.location)

@@ -26,13 +26,13 @@ from bot.dispatcher import CommandDispatcher
 from bot.telegram.client.telegram_client import TelegramClient
 from bot.telegram.inbound.handling.handlers import UpdateProcessor
 from bot.telegram.inbound.parsing.envelopes import Envelope, read_envelope
-from bot.telegram.inbound.routing.refusals import RefusedUpdates
+from bot.telegram.inbound.routing.rejections import RejectedUpdates
 from bot.telegram.inbound.routing.update_queue import build_job
 from engine.lanes import BatchWorker, Job, PartitionWorkers, WorkerOptions
 from engine.retries import UnreachableError
 from engine.service.core import errors, requests, updates
 from engine.service.core.context import Services
-from engine.service.core.metrics import Rejection
+from engine.service.core.metrics import ExceededLimit
 
 _OPTIONS: Final = WorkerOptions(
     # A chat that waits for a command slot occupies a worker slot too. Button presses and admin
@@ -83,7 +83,7 @@ class UpdateWorker(PartitionWorkers):
         self._processor = UpdateProcessor(services, client, commands)
         self._admins = client.admins
         self._is_flooding = is_flooding
-        self._refused = RefusedUpdates(services)
+        self._rejected = RejectedUpdates(services)
         self._handled = TTLCache[str, None](10_000, ttl=600)
         """Job IDs of recently handled updates, so that a retried batch doesn't repeat them."""
 
@@ -129,10 +129,10 @@ class UpdateWorker(PartitionWorkers):
         try:
             stored = await self._services.updates.enqueue_many(map(build_job, envelopes))
         except OutOfMemoryError:
-            self._refused.report(envelopes, Rejection.REDIS_FULL)
+            self._rejected.report(envelopes, ExceededLimit.REDIS_FULL)
         else:
-            refused = [each for each in envelopes if each.job_id not in stored]
-            self._refused.report(refused, Rejection.INBOX_FULL)
+            rejected = [each for each in envelopes if each.job_id not in stored]
+            self._rejected.report(rejected, ExceededLimit.INBOX_FULL)
 
     async def _handle_chat(self, envelopes: Sequence[Envelope]) -> None:
         """Handle updates from one chat in order.
@@ -156,7 +156,7 @@ class UpdateWorker(PartitionWorkers):
         try:
             await self._process(envelope)
         except OutOfMemoryError:
-            self._refused.report([envelope], Rejection.REDIS_FULL)
+            self._rejected.report([envelope], ExceededLimit.REDIS_FULL)
         self._handled[job_id] = None
 
     async def _process(self, envelope: Envelope) -> None:

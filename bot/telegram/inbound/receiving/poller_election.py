@@ -56,7 +56,7 @@ class PollerElection:
         """The time of the first successful poll since startup or the last outage."""
         self.state = PollerState.CHECKING
 
-    def take_part(self, is_hung: Callable[[], bool]) -> AbstractAsyncContextManager[None]:
+    def participate(self, is_hung: Callable[[], bool]) -> AbstractAsyncContextManager[None]:
         """Keep the leadership alive unless the poller is hung, and resign on exit."""
         return self._lock.keep_renewed(is_hung)
 
@@ -102,7 +102,7 @@ class PollerElection:
         Raises:
             OtherPollerError: If another installation polls, and this process only just started to.
         """
-        if not await self._lock.is_held(is_in_doubt=True):
+        if not await self._lock.is_held(force_check=True):
             return True
         if self.state is PollerState.POLLING:
             self.state = PollerState.CHECKING  # a webhook may have been set

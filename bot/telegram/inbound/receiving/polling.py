@@ -81,7 +81,9 @@ class Poller:
             ProgramError: If Telegram rejects the token, or another installation is using it.
         """
         retry = retry_telegram("polling_failed", stop)
-        async with self._election.take_part(is_hung=lambda: self.measure_attempt_ms() >= _HUNG_MS):
+        async with self._election.participate(
+            is_hung=lambda: self.measure_attempt_ms() >= _HUNG_MS
+        ):
             while not stop.is_set():
                 await retry(self._attempt_poll, stop)
             await self._end()

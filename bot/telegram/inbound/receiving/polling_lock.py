@@ -44,9 +44,9 @@ class PollingLock:
         self._renewed_s = started_s
         return True
 
-    async def is_held(self, *, is_in_doubt: bool = False) -> bool:
+    async def is_held(self, *, force_check: bool = False) -> bool:
         """Return whether this process holds the lock. Asks Redis if in doubt or renewal is late."""
-        if is_in_doubt or time.monotonic() > self._renewed_s + _TRUSTED_S:
+        if force_check or time.monotonic() > self._renewed_s + _TRUSTED_S:
             await self._renew()
         return self._lock is None or self._is_owner
 

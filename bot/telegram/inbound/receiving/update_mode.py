@@ -84,7 +84,7 @@ class UpdateMode:
         self._redis = redis
         self._changed_at: list[float] = []
 
-    async def refuse_other_receiver(self, stop: asyncio.Event) -> None:
+    async def reject_other_receiver(self, stop: asyncio.Event) -> None:
         """Check that no other installation is receiving updates, without acknowledging any.
 
         Raises:
@@ -108,7 +108,7 @@ class UpdateMode:
 
     async def _check_receivers(self) -> None:
         info = await self._bot.get_webhook_info()
-        self._refuse_foreign(info.url)
+        self._reject_foreign(info.url)
         if info.url:
             return
         # The lock stops our other processes from interrupting the probe. If Redis can't grant it,
@@ -117,9 +117,9 @@ class UpdateMode:
             # Another process may be running its own probe. We can't see its result, so wait.
             if await self._probe_lock.try_acquire(wait_s=_MAX_TRIAL_POLLS * _TRIAL_POLL_S):
                 async with self._probe_lock.keep_renewed():
-                    await self._refuse_other_poller()
+                    await self._reject_other_poller()
 
-    async def _refuse_other_poller(self) -> None:
+    async def _reject_other_poller(self) -> None:
         """Raise ``OtherPollerError`` if another program is polling."""
         if not await self._detect_conflict():
             return
@@ -143,7 +143,7 @@ class UpdateMode:
                     break
         except Conflict as error:
             if is_other_poller(error):
-                return await self._probe_lock.is_held(is_in_doubt=True)
+                return await self._probe_lock.is_held(force_check=True)
             raise  # a webhook was just set, which the retry will detect
         except NetworkError:
             pass  # start anyway, so that the health checks can report failing polls
@@ -156,7 +156,7 @@ class UpdateMode:
             ProgramError: If the webhook belongs to another installation, or another program keeps
                 changing it.
         """
-        self._refuse_foreign(current_url)
+        self._reject_foreign(current_url)
         if current_url == self.urls.wanted:
             return False
         if self.is_starting:
@@ -181,7 +181,7 @@ class UpdateMode:
         key = redis_keys.webhook_lease(self.urls.wanted)
         await write_even_if_full(self._redis, "SET", key, "", "PX", _LEASE_MS)
 
-    def _refuse_foreign(self, url: str) -> None:
+    def _reject_foreign(self, url: str) -> None:
         if self.urls.is_foreign(url):
             raise ForeignWebhookError(url)
 

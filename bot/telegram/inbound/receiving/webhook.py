@@ -27,7 +27,7 @@ from bot.telegram.inbound.routing.inbox import Inbox
 from engine.batcher import Batcher
 from engine.retries import log_outage
 from engine.service.core.context import Services
-from engine.service.core.metrics import Rejection
+from engine.service.core.metrics import ExceededLimit
 from engine.service.core.tasks import repeat
 
 _CONNECTIONS: Final = 100
@@ -70,14 +70,14 @@ class Webhook:
         shown = request.headers.get("x-telegram-bot-api-secret-token", "")
         return hmac.compare_digest(shown.encode(), self._secret.encode())
 
-    async def answer_post(self, request: Request) -> Response:
+    async def handle_post(self, request: Request) -> Response:
         """Handle a webhook request.
 
         Respond with 200 if the update was stored or deliberately dropped. An error status makes
         Telegram retry it.
         """
         if not self.has_secret(request):
-            self._services.metrics.count_rejection(Rejection.BAD_CREDENTIALS)
+            self._services.metrics.count_rejection(ExceededLimit.BAD_CREDENTIALS)
             return Response(status_code=403)
         self._arrived_at = time.time()
         try:
@@ -167,9 +167,9 @@ class Webhook:
                 "CODEMOJEX_PUBLIC_URL, or set CODEMOJEX_UPDATE_MODE=polling"
             )
             log_outage("webhook_refused", error=self.problem)
-            self._record.webhook_refusal = self.problem
+            self._record.webhook_rejection = self.problem
             raise
-        self._record.webhook_refusal = None
+        self._record.webhook_rejection = None
         _log.info("webhook_set")
 
     def _find_error(self, info: WebhookInfo) -> str | None:

@@ -32,7 +32,7 @@ class Journal:
 
     Each batch has its own ID and is deleted only after routing, so a stalled former leader can't
     overwrite or discard the batch of its successor. Two processes may route the same batch, which
-    never counts a guess twice. However, the second one may accept a guess that the first refused,
+    never counts a guess twice. However, the second one may accept a guess that the first rejected,
     for example if the room was resumed in between.
     """
 

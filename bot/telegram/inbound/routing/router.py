@@ -25,7 +25,7 @@ from bot.telegram.inbound.routing.typed_guesses import TypedGuesses
 from bot.telegram.inbound.routing.update_queue import UpdateQueue
 from engine.service.core import errors
 from engine.service.core.context import Outcome, Services
-from engine.service.core.updates import CHAT_CAP, REFUSED_GUESSES_CAP
+from engine.service.core.updates import CHAT_CAP, REJECTED_GUESSES_CAP
 from engine.service.play.intake import GuessIntake
 from engine.service.play.validation import Route
 
@@ -79,9 +79,9 @@ class Router:
 
     async def _enqueue(self, envelopes: Sequence[Envelope]) -> None:
         remaining = await self._typed_guesses.enqueue_valid(envelopes)
-        self.record_chatter(remaining[Route.NOWHERE])
+        self.record_chatter(remaining[Route.CHATTER])
         await self._queue.enqueue(remaining[Route.UPDATE_QUEUE], CHAT_CAP)
-        await self._queue.enqueue(remaining[Route.REFUSAL], REFUSED_GUESSES_CAP)
+        await self._queue.enqueue(remaining[Route.UPDATE_QUEUE_LOW_CAP], REJECTED_GUESSES_CAP)
 
     def record_chatter(self, envelopes: Sequence[Envelope]) -> None:
         """Record message IDs in the background, to track how far the board has scrolled up."""

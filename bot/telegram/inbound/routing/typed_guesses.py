@@ -39,7 +39,7 @@ class TypedGuesses:
         results = await self._try_submitting([each for each in envelopes if each.may_be_guess])
         by_route: dict[Route, list[Envelope]] = {route: [] for route in Route}
         for envelope in envelopes:
-            default = Route.NOWHERE if envelope.kind is UpdateKind.CHATTER else Route.UPDATE_QUEUE
+            default = Route.CHATTER if envelope.kind is UpdateKind.CHATTER else Route.UPDATE_QUEUE
             by_route[results.get(envelope, default)].append(envelope)
         enqueued = by_route.pop(Route.GUESS_QUEUE)
         self._metrics.updates.labels(Outcome.ACCEPTED).inc(len(enqueued))
@@ -56,7 +56,7 @@ class TypedGuesses:
             event = "guess_fast_path_failed"
             errors.log_error(error, bug_event=event, outage_event=event)
             return dict.fromkeys(typed, Route.UPDATE_QUEUE)
-        return {each: results[each] if each in texts else Route.NOWHERE for each in typed}
+        return {each: results[each] if each in texts else Route.CHATTER for each in typed}
 
     async def _submit_texts(self, texts: Mapping[Envelope, TypedText]) -> dict[Envelope, Route]:
         if not texts:
@@ -80,7 +80,7 @@ class TypedGuesses:
         moved = {}
         for envelope, text in texts.items():
             former_tg_chat_id = self._former_tg_chat_ids.get(envelope.tg_chat_id)
-            if former_tg_chat_id and results[envelope] is Route.NOWHERE:
+            if former_tg_chat_id and results[envelope] is Route.CHATTER:
                 request = replace(text.request, location=ChatLocation(former_tg_chat_id))
                 moved[envelope] = text._replace(request=request)
         return await self._submit_texts(moved)

@@ -10,11 +10,11 @@ from cachetools import TTLCache
 
 from bot.telegram.client.admins import ChatAdmins
 from bot.telegram.inbound.parsing.envelopes import Envelope, UpdateKind
-from bot.telegram.inbound.routing.refusals import RefusedUpdates
+from bot.telegram.inbound.routing.rejections import RejectedUpdates
 from engine.lanes import NO_CAP, Submission
 from engine.service.core import updates
 from engine.service.core.context import Services
-from engine.service.core.metrics import Rejection
+from engine.service.core.metrics import ExceededLimit
 
 
 class UpdateQueue:
@@ -23,7 +23,7 @@ class UpdateQueue:
     def __init__(self, services: Services, admins: ChatAdmins) -> None:
         self._queues = services.updates
         self._admins = admins
-        self._refused = RefusedUpdates(services)
+        self._rejected = RejectedUpdates(services)
         self._reserve_used = TTLCache[tuple[int, int], int](10_000, ttl=60)
         """The number of admin commands admitted to a full group, by chat and sender."""
 
@@ -33,13 +33,13 @@ class UpdateQueue:
         await self._queues.enqueue_many(map(build_job, memberships), cap=NO_CAP, lane_cap=NO_CAP)
 
         urgent = await self._find_urgent(envelopes)
-        refused = await self._enqueue_urgent(urgent)
+        rejected = await self._enqueue_urgent(urgent)
 
         prioritized = {*memberships, *urgent}
         others = [each for each in envelopes if each not in prioritized]
         stored = await self._queues.enqueue_many(map(build_job, others), cap=chat_cap)
-        refused += [each for each in others if each.job_id not in stored]
-        self._refused.report(refused, Rejection.INBOX_FULL)
+        rejected += [each for each in others if each.job_id not in stored]
+        self._rejected.report(rejected, ExceededLimit.INBOX_FULL)
 
     async def _enqueue_urgent(self, envelopes: Sequence[Envelope]) -> list[Envelope]:
         """Enqueue admin commands in the urgent group of each chat, and return any rejected.

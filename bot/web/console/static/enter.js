@@ -5,12 +5,12 @@ async function enter() {
   history.replaceState(null, "", location.pathname);
   const headers = { "x-authorization": `Bearer ${token}` };
   const response = await fetch("session", { headers }).catch(() => null);
-  const isRefused = response?.status === 401;
+  const isRejected = response?.status === 401;
   if (response?.ok) {
     location.replace("./");
   } else {
-    document.getElementById("refusal").hidden = !isRefused;
-    document.getElementById("failure").hidden = isRefused;
+    document.getElementById("rejection").hidden = !isRejected;
+    document.getElementById("failure").hidden = isRejected;
   }
 }
 

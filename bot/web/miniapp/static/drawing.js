@@ -97,7 +97,7 @@ export function draw() {
 const isDailyOver = () => !!state.round?.isDaily && state.round.state === "over";
 
 function stateName() {
-  if (state.isRefused) return "refused";
+  if (state.isRejected) return "rejected";
   return state.round?.state ?? "none";
 }
 

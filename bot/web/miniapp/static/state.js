@@ -13,7 +13,7 @@ export const state = {
   place: null, // the position that the next emoji fills, or null
   base: null, // the scored guess that the draft was made from
   sent: null, // the last guess sent from here: its buttons, joined by commas, and its base
-  isRefused: false, // whether the server has denied access to the room
+  isRejected: false, // whether the server has denied access to the room
   isWaiting: false, // whether a guess waits for its score
   isLeaving: false, // whether the player wants to see the next round
 };

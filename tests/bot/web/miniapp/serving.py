@@ -12,7 +12,7 @@ from demo.local_access import LocalAccess
 from engine.game.model import Account, ChatLocation
 from engine.service.core.context import Services
 from engine.service.core.directory import register_room
-from engine.service.core.metrics import Rejection
+from engine.service.core.metrics import ExceededLimit
 from engine.service.play.intake import GuessIntake
 
 
@@ -26,7 +26,7 @@ async def serve_local_miniapp(
     key = secrets.token_bytes(32)
     miniapp = MiniApp(services, GuessIntake(services), access, key, is_in_telegram=False)
     # Raise the rate limit, because one account simulates many fast players.
-    miniapp._requests = Quota("1000 per second", services.metrics, Rejection.MINIAPP_RATE)
+    miniapp._requests = Quota("1000 per second", services.metrics, ExceededLimit.MINIAPP_RATE)
     stop = asyncio.Event()
     async with serve("127.0.0.1:0", miniapp.app) as port:
         running = asyncio.create_task(miniapp.run(stop))

@@ -7,7 +7,7 @@ import pytest
 
 from bot.commands import COMMANDS
 from engine.game.days import DAY_MS
-from engine.game.messages import DeletionOffer, Reason, Refusal, SettingsMenu
+from engine.game.messages import DeletionOffer, Reason, Rejection, SettingsMenu
 from engine.game.model import Account
 from engine.game.settings import OFF, ON, MenuPage, Setting
 from engine.service.admin.bans import (
@@ -24,7 +24,7 @@ from engine.service.play.intake import GuessIntake
 from engine.service.privacy import accept_deletion
 from engine.store import rounds
 from engine.store.daily import find_player_zone
-from testbed.room import ANA, BEN, MIRA, Room, or_refusal, score_all, unsent
+from testbed.room import ANA, BEN, MIRA, Room, or_rejection, score_all, unsent
 from tests.engine.service.daily.playing import play_from, private_chat
 from tests.engine.service.deleting import press_delete
 from tests.support.databases import on_both, on_postgres
@@ -38,10 +38,10 @@ async def read_view(room: Room) -> SettingsView:
 async def tap_guess(room: Room, account: Account) -> Outcome | Reason:
     round_ = await room.round()
     intake = GuessIntake(room.services)
-    outcome = await or_refusal(
+    outcome = await or_rejection(
         intake.submit_emoji_ids(room.press(account), round_.id, round_.secret[::-1])
     )
-    return outcome.reason if isinstance(outcome, Refusal) else outcome
+    return outcome.reason if isinstance(outcome, Rejection) else outcome
 
 
 async def delete_data(room: Room, account: Account) -> None:
@@ -81,7 +81,7 @@ async def test_default_size_applies_unless_player_specifies_one(room: Room) -> N
 async def test_starting_rounds_can_be_restricted_to_admins(room: Room) -> None:
     await room.choose(Setting.STARTERS, ON)
     await room.post("/newgame", BEN, is_admin=False)
-    assert await room.messages(Refusal) == [Refusal(Reason.ADMINS_START)]
+    assert await room.messages(Rejection) == [Rejection(Reason.ADMINS_START)]
     assert await room.post("/newgame") is Outcome.ACCEPTED
     await room.post("/endgame")
     await room.choose(Setting.STARTERS, OFF)
@@ -91,7 +91,7 @@ async def test_starting_rounds_can_be_restricted_to_admins(room: Room) -> None:
 @pytest.mark.parametrize("words", ["Москва", "UTC+3", "Delhi", "MSK", "Colombia", "Madrid"])
 async def test_unrecognized_time_zone_is_rejected(room: Room, words: str) -> None:
     await room.post(f"/settings {words}")
-    reasons = [refusal.reason for refusal in await room.messages(Refusal)]
+    reasons = [rejection.reason for rejection in await room.messages(Rejection)]
     assert reasons == [Reason.BAD_TIME_ZONE]
     assert (await read_view(room)).time_zone == "UTC"
 
@@ -131,8 +131,8 @@ async def test_rejection_points_to_game_topic_until_topics_are_disabled(
 ) -> None:
     await Room(services, thread_id=thread_id, has_topics=True).choose(Setting.TOPIC, ON)
     other = Room(services, thread_id=8, has_topics=True)
-    refusal = await other.run(other.press(BEN), "/newgame")
-    assert refusal == Refusal(Reason.OTHER_TOPIC, thread_id=thread_id)
+    rejection = await other.run(other.press(BEN), "/newgame")
+    assert rejection == Rejection(Reason.OTHER_TOPIC, thread_id=thread_id)
     assert await Room(services).post("/newgame") is Outcome.ACCEPTED
 
 
@@ -160,7 +160,7 @@ async def test_account_deletion_removes_name_but_keeps_player_ignored(
     await score_all(room.services)
     (troll,) = (await read_view(room)).players
     stranger_id = await register_player(room.services, MIRA)
-    assert await room.choose(Setting.IGNORE, stranger_id) == Refusal(Reason.STALE_MENU)
+    assert await room.choose(Setting.IGNORE, stranger_id) == Rejection(Reason.STALE_MENU)
     await room.choose(Setting.IGNORE, troll.player_id)
     assert not (await read_view(room)).players
     await delete_data(room, BEN)
@@ -196,7 +196,7 @@ async def test_lists_of_ignored_and_muted_players_are_bounded(
     monkeypatch.setattr("engine.store.bans._MAX_MUTES", 1)
     await room.post("/newgame")
     assert await room.post("/ignore", replied_to=Account(9, "Troll")) is Outcome.ACCEPTED
-    assert await room.post("/ignore", replied_to=BEN) is Outcome.REFUSED
+    assert await room.post("/ignore", replied_to=BEN) is Outcome.REJECTED
     for account in (BEN, MIRA):
         pass_time(10)
         await record_mute(room.services, room.location.tg_chat_id, account.tg_user_id, None)

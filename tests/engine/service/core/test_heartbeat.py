@@ -6,14 +6,14 @@ from collections.abc import Callable
 from engine import redis_keys
 from engine.service.core.context import Services
 from engine.service.core.heartbeat import HeartbeatRecord, Processes
-from engine.service.core.metrics import Rejection, RoomLoad
+from engine.service.core.metrics import ExceededLimit, RoomLoad
 from tests.support.services import report_process
 
 
 async def test_error_counts_of_crashed_process_outlive_its_liveness(
     services: Services, pass_time: Callable[[int], None]
 ) -> None:
-    services.metrics.count_rejection(Rejection.ROOM_FULL, 3)
+    services.metrics.count_rejection(ExceededLimit.ROOM_FULL, 3)
     services.metrics.updates.labels("failed").inc()
     await report_process(services, "bot")
     assert await services.redis.ttl(redis_keys.heartbeat(services.ids.node)) > 3_000

@@ -8,7 +8,7 @@ from sqlalchemy import text
 
 from bot.telegram.client.api import HANDLER_TIMEOUT_S, Json
 from bot.telegram.inbound.routing.inbox import Inbox
-from engine.game.messages import AdminAction, Reason, Refusal
+from engine.game.messages import AdminAction, Reason, Rejection
 from engine.service.core.context import Services
 from engine.service.core.updates import (
     RESERVED_ADMIN_COMMANDS,
@@ -186,7 +186,7 @@ async def test_rejected_command_has_no_effect_when_redelivered(
     ends_paused: bool,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("engine.service.core.requests._REFUSALS_CAP", 5)
+    monkeypatch.setattr("engine.service.core.requests._REJECTIONS_CAP", 5)
     for _ in range(5):  # fill the outbox until rejections get no reply
         await playing.post("/top")
     await playing.post("/resume")  # triggers the once-per-minute flood notice
@@ -250,7 +250,7 @@ async def test_unverified_pause_is_never_applied_after_a_later_resume(
     await deliver_to_new_bot(services, group, pause)
     await deliver_to_new_bot(services, group, build_updates(group, group.owner, "/resume"))
     await deliver_to_new_bot(services, group, pause)
-    assert await playing.messages(Refusal) == [Refusal(Reason.NOT_PAUSED)]
+    assert await playing.messages(Rejection) == [Rejection(Reason.NOT_PAUSED)]
     assert not await is_paused(playing)
 
 

@@ -133,7 +133,7 @@ async def test_startup_probe_renews_the_lock_and_survives_losing_it(
 ) -> None:
     mode = build_update_mode(load_settings(), services, api)
     mode._probe_lock = lock
-    probing = asyncio.create_task(mode.refuse_other_receiver(asyncio.Event()))
+    probing = asyncio.create_task(mode.reject_other_receiver(asyncio.Event()))
     await wait_for_poll(telegram)
     await wait_for_renewal(redis)
     await redis.set(POLLING_LOCK, "the next leader")
@@ -147,7 +147,7 @@ async def test_startup_probe_needs_two_conflicts_if_another_bot_process_is_runni
     await report_process(services, "bot bot")
     mode = build_update_mode(load_settings(), services, api)
     mode._probe_lock = lock
-    probing = asyncio.create_task(mode.refuse_other_receiver(asyncio.Event()))
+    probing = asyncio.create_task(mode.reject_other_receiver(asyncio.Event()))
     for _ in range(2):
         await wait_for_poll(telegram)
         await api.get_updates()

@@ -14,7 +14,7 @@ from bot.telegram.client.api import Json, open_bot
 from bot.telegram.inbound.receiving.shedding import Shedder
 from engine.game.operations import RoomFilter
 from engine.service.core.context import Services
-from engine.service.core.metrics import Metrics, Rejection
+from engine.service.core.metrics import ExceededLimit, Metrics
 from engine.service.operators.overview import read_overview
 from engine.service.operators.status import RoomState
 from testbed.fake_telegram import Chat, FakeTelegram, User
@@ -365,10 +365,11 @@ async def test_burst_allowance_is_not_reset_if_flood_resumes_immediately(
 
 
 @pytest.mark.parametrize(
-    ("send", "rejection"), [(type_texts, Rejection.SHED_TEXTS), (tap, Rejection.SHED_PRESSES)]
+    ("send", "rejection"),
+    [(type_texts, ExceededLimit.SHED_TEXTS), (tap, ExceededLimit.SHED_PRESSES)],
 )
 async def test_redelivered_updates_count_once(
-    group: Chat, ben: User, send: Send, rejection: Rejection
+    group: Chat, ben: User, send: Send, rejection: ExceededLimit
 ) -> None:
     """An outage causes polls to be repeated, both before and after shedding starts."""
     metrics = Metrics()

@@ -124,10 +124,10 @@ async def test_suggested_command_takes_over_webhook_of_another_installation(
     telegram = group.telegram
     await other_program.set_webhook(f"http://127.0.0.1:1/{telegram.token}")
     await group.send(group.owner, "/rules")
-    with pytest.raises(ProgramError, match=r"another installation, at 127\.0\.0\.1;") as refusal:
+    with pytest.raises(ProgramError, match=r"another installation, at 127\.0\.0\.1;") as rejection:
         async with run_bot():
             await wait_until(lambda: telegram.calls["getWebhookInfo", 200], "the bot has asked")
-    (command,) = re.findall(r"`codemojex (.+?)`", str(refusal.value))
+    (command,) = re.findall(r"`codemojex (.+?)`", str(rejection.value))
     done = await run(program_server, tmp_path, build_environment(telegram), *command.split())
     assert done.code == 0
     async with run_bot():

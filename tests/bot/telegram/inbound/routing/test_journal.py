@@ -18,7 +18,7 @@ from bot.telegram.inbound.parsing.envelopes import Envelope
 from bot.telegram.inbound.parsing.sanitizer import sanitize_update
 from bot.telegram.inbound.routing import journal, router, update_queue
 from bot.telegram.inbound.routing.inbox import LARGE_BATCH, Inbox
-from engine.game.messages import Reason, Refusal
+from engine.game.messages import Reason, Rejection
 from engine.game.model import Account
 from engine.redis_keys import JOURNAL, POLLING_LOCK
 from engine.service.core.context import Services
@@ -373,7 +373,7 @@ async def test_replayed_guess_never_counts_in_a_later_round_even_if_redelivered(
     assert await inbox.store(batch)
     await handle_all(services, inbox)
     assert await score_all(services) == 0
-    assert Reason.NO_ROUND not in [each.reason for each in await playing.messages(Refusal)]
+    assert Reason.NO_ROUND not in [each.reason for each in await playing.messages(Rejection)]
 
 
 async def test_replay_does_not_restore_a_player_who_was_deleted_after_guessing(

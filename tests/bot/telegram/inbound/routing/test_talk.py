@@ -3,7 +3,7 @@
 import pytest
 
 from bot.telegram.inbound.routing.inbox import Inbox
-from engine.game.messages import AdminAction, Reason, Refusal
+from engine.game.messages import AdminAction, Reason, Rejection
 from engine.service.core.context import Services
 from testbed.fake_telegram import ANONYMOUS_ADMIN, Chat, User
 from testbed.room import Room, score_all
@@ -21,7 +21,9 @@ async def test_correct_guess_inside_a_sentence_wins_and_later_duplicate_is_rejec
     assert await playing.is_over()
     await inbox.store(build_updates(group, group.owner, text))
     await handle_all(services, inbox)
-    assert [refusal.reason for refusal in await playing.messages(Refusal)] == [Reason.TOO_LATE]
+    assert [rejection.reason for rejection in await playing.messages(Rejection)] == [
+        Reason.TOO_LATE
+    ]
 
 
 @pytest.mark.parametrize("command", ["/board", "/pause", "/endgame"])

@@ -6,41 +6,41 @@ from cachetools import TTLCache
 
 from bot.telegram.inbound.parsing.envelopes import Envelope
 from bot.telegram.inbound.parsing.senders import locate_message
-from engine.game.messages import Reason, Refusal
+from engine.game.messages import Reason, Rejection
 from engine.game.model import Account
 from engine.game.request_id import flood_request_id
 from engine.service.admin.access import is_ignored
 from engine.service.core.context import Services
-from engine.service.core.metrics import Rejection
+from engine.service.core.metrics import ExceededLimit
 from engine.service.core.requests import Request, notify_of_flood
 
 
-class RefusedUpdates:
+class RejectedUpdates:
     """Reports updates that were dropped because a queue or Redis is full."""
 
     def __init__(self, services: Services) -> None:
         self._services = services
         self._checked_senders = TTLCache[tuple[int, int], None](10_000, ttl=60)
 
-    def report(self, envelopes: Sequence[Envelope], rejection: Rejection) -> None:
+    def report(self, envelopes: Sequence[Envelope], exceeded: ExceededLimit) -> None:
         """Count dropped updates, and notify each chat asynchronously, at most once per minute."""
         if envelopes:
-            self._services.metrics.count_rejection(rejection, len(envelopes))
+            self._services.metrics.count_rejection(exceeded, len(envelopes))
         one_per_chat = {envelope.tg_chat_id: envelope for envelope in envelopes}
         for envelope in one_per_chat.values():
             self._services.background.spawn(self._notify_chat(envelope))
 
-    async def _notify_chat(self, refused: Envelope) -> None:
-        message = refused.content.get("message") if refused.is_press else refused.content
+    async def _notify_chat(self, rejected: Envelope) -> None:
+        message = rejected.content.get("message") if rejected.is_press else rejected.content
         if message is None:
             return
         # The ignore-list check below queries the database, so run it once per minute per sender.
-        sender = refused.tg_chat_id, refused.tg_sender_id
+        sender = rejected.tg_chat_id, rejected.tg_sender_id
         if sender in self._checked_senders:
             return
         self._checked_senders[sender] = None
-        account = Account(refused.tg_sender_id, name="")
-        request_id = flood_request_id(refused.update["update_id"])
+        account = Account(rejected.tg_sender_id, name="")
+        request_id = flood_request_id(rejected.update["update_id"])
         request = Request(locate_message(message), account, request_id)
         if not await is_ignored(self._services, request):
-            await notify_of_flood(self._services, request, Refusal(Reason.FLOODED))
+            await notify_of_flood(self._services, request, Rejection(Reason.FLOODED))
