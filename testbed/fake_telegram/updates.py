@@ -1,9 +1,15 @@
-"""Updates for the bot, kept until it has acknowledged them."""
+"""Updates for the bot, kept until it has acknowledged them.
+
+The limits follow ``Client.cpp`` of the official Bot API server 10.0, except that its queue is also
+limited to 128 MiB: https://github.com/tdlib/telegram-bot-api
+"""
 
 import asyncio
+import math
+import time
 from collections.abc import Callable, Container, Iterable
 from itertools import islice, takewhile
-from typing import Final
+from typing import Final, NoReturn
 
 from testbed.fake_telegram.chats import ids
 from testbed.fake_telegram.errors import ApiError
@@ -11,6 +17,8 @@ from testbed.fake_telegram.text import Json
 from testbed.fake_telegram.webhook import Webhook
 
 _ONLY_ON_REQUEST: Final = frozenset({"chat_member"})
+_MAX_PENDING: Final = 100_000
+_QUICK_REPEAT_S: Final = 0.5
 _OTHER_POLL: Final = (
     "terminated by other getUpdates request; make sure that only one bot instance is running"
 )
@@ -24,6 +32,7 @@ class UpdateQueue:
         webhook: where updates are posted to, if the bot wants that.
         on_delivery: called with each update when a poll returns it or its post begins.
         on_poll: called with the updates that a poll returns, and the limit that it asked for.
+        throttle_s: how long the server slows down a repeated poll or a frequent 409 response.
     """
 
     def __init__(self) -> None:
@@ -33,7 +42,10 @@ class UpdateQueue:
         self.on_poll: Callable[[list[Json], int], None] = lambda *_: None
         self._updates: dict[int, Json] = {}
         self._kinds: frozenset[str] = frozenset()
-        self._waiting_poll: asyncio.Future[None] | None = None
+        self._waiting_poll: asyncio.Future[str | None] | None = None
+        self.throttle_s = 3.0
+        self._last_offset = 0
+        self._last_poll_s = self._last_conflict_s = -math.inf
 
     def __len__(self) -> int:
         return len(self._updates)
@@ -52,8 +64,10 @@ class UpdateQueue:
         if kind not in self._kinds if self._kinds else kind in _ONLY_ON_REQUEST:
             return {}
         update = {"update_id": self.next_id, kind: content}
-        self._updates[self.next_id] = update
         self.next_id += 1
+        if len(self._updates) >= _MAX_PENDING:
+            return update  # the sender can't tell that it was discarded
+        self._updates[self.next_id - 1] = update
         if self.webhook is not None:
             self.webhook.push(update)
         elif self._waiting_poll is not None and not self._waiting_poll.done():
@@ -69,6 +83,13 @@ class UpdateQueue:
         Raises:
             ApiError: 409, as another poll began or a webhook was set.
         """
+        repeated_after_s = time.monotonic() - self._last_poll_s
+        if offset == self._last_offset and repeated_after_s < _QUICK_REPEAT_S:
+            limit = 1
+        if offset == self._last_offset and repeated_after_s < self.throttle_s:
+            timeout_ms = max(timeout_ms, round(self.throttle_s * 1_000))
+        self._last_offset = offset
+        self._last_poll_s = time.monotonic()
         self.end_poll(_OTHER_POLL)
         before = takewhile(lambda update_id: update_id < offset, self._updates)
         for update_id in list(self._updates)[:offset] if offset < 0 else list(before):
@@ -77,8 +98,8 @@ class UpdateQueue:
             waiting = self._waiting_poll = asyncio.get_running_loop().create_future()
             try:
                 await asyncio.wait({waiting}, timeout=timeout_ms / 1_000)
-                if waiting.done():
-                    waiting.result()
+                if waiting.done() and (conflict := waiting.result()):
+                    await self.raise_conflict(conflict)
             finally:
                 waiting.cancel()
         updates = list(islice(self._updates.values(), limit))
@@ -105,7 +126,15 @@ class UpdateQueue:
     def end_poll(self, reason: str) -> None:
         """Interrupt a pending long poll with a 409."""
         if self._waiting_poll is not None and not self._waiting_poll.done():
-            self._waiting_poll.set_exception(ApiError(409, f"Conflict: {reason}"))
+            self._waiting_poll.set_result(reason)
+
+    async def raise_conflict(self, reason: str) -> NoReturn:
+        """Fail a poll with a 409. Only one per ``throttle_s`` is sent without that delay."""
+        if time.monotonic() < self._last_conflict_s + self.throttle_s:
+            await asyncio.sleep(self.throttle_s)
+        else:
+            self._last_conflict_s = time.monotonic()
+        raise ApiError(409, f"Conflict: {reason}")
 
     async def set_webhook(self, webhook: Webhook | None) -> None:
         """Deliver pending and future updates to ``webhook``. None removes the webhook."""

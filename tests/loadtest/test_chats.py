@@ -23,9 +23,9 @@ async def test_delivery_time_is_recorded_at_first_poll_that_returns_the_update()
 
     await telegram.updates.poll(0, limit=ahead, timeout_ms=0)
     assert not delivery.done()
-    await telegram.updates.poll(0, limit=100, timeout_ms=0)
+    await telegram.updates.poll(1, limit=100, timeout_ms=0)
     delivered_s = delivery.result()
-    await telegram.updates.poll(0, limit=100, timeout_ms=0)
+    await telegram.updates.poll(2, limit=100, timeout_ms=0)
     assert delivery.result() == delivered_s
 
 

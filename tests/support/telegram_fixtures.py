@@ -21,6 +21,7 @@ from tests.support.tasks import running
 @pytest.fixture
 async def telegram() -> AsyncIterator[FakeTelegram]:
     async with FakeTelegram() as telegram:
+        telegram.updates.throttle_s = 0  # tests of these delays set their own
         yield telegram
 
 

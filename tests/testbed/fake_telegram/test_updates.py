@@ -11,6 +11,7 @@ from telegram import Bot, Update
 from telegram.error import Conflict
 
 from testbed.fake_telegram import Chat, FakeTelegram, User
+from testbed.fake_telegram.errors import ApiError
 from testbed.fake_telegram.http_messages import read_http
 from testbed.waiting import wait_until
 from tests.testbed.fake_telegram.client import connect
@@ -45,6 +46,37 @@ async def test_second_poll_interrupts_a_long_poll(
         assert texts(await newer) == ["at last"]
 
 
+async def test_poll_that_repeats_its_offset_waits_longer_and_gets_one_update(
+    telegram: FakeTelegram, bot: Bot, room: Chat, ana: User, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("testbed.fake_telegram.updates._QUICK_REPEAT_S", 600)
+    telegram.updates.throttle_s = 600
+    await bot.get_updates(offset=0)
+    repeated = asyncio.create_task(bot.get_updates())
+    await wait_until(lambda: telegram.updates.is_polled, "the short poll waits")
+    for text in "ab":
+        await room.send(ana, text)
+    assert texts(await repeated) == texts(await bot.get_updates()) == ["a"]
+    assert texts(await bot.get_updates(offset=1)) == ["a", "b"]
+
+
+async def test_second_conflict_is_held_back(telegram: FakeTelegram) -> None:
+    telegram.updates.throttle_s = 600
+    for error in (ApiError, TimeoutError):
+        with pytest.raises(error):
+            async with asyncio.timeout(0):
+                await telegram.updates.raise_conflict("another poll")
+
+
+async def test_full_queue_discards_new_updates(
+    bot: Bot, room: Chat, ana: User, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("testbed.fake_telegram.updates._MAX_PENDING", 2)
+    for text in "abc":
+        await room.send(ana, text)
+    assert texts(await bot.get_updates()) == ["a", "b"]
+
+
 async def test_only_allowed_updates_are_delivered(
     bot: Bot, room: Chat, ana: User, ben: User
 ) -> None:
@@ -52,7 +84,7 @@ async def test_only_allowed_updates_are_delivered(
     assert await bot.get_updates(allowed_updates=["chat_member", "edited_message"]) == ()
     await room.set_status(ben, "member")
     await room.edit(await room.send(ana, "old"), "new")
-    member, edited = await bot.get_updates()
+    member, edited = await bot.get_updates(offset=1)
     assert member.chat_member is not None
     assert edited.edited_message is not None
 
