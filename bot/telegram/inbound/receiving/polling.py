@@ -30,6 +30,8 @@ _TRANSFER_S: Final = 5
 """Added to ``_POLL_S`` to get the HTTP timeout."""
 _POSTPONE_S: Final = 0.5
 """Delay before polling again when the inbox can't store updates."""
+_LOWEST_OFFSET: Final = 1
+"""Like no offset, this acknowledges nothing. Telegram delays a repeated offset by three seconds."""
 _HUNG_MS: Final = 60_000
 """If one attempt takes this long, the polling lock is left to expire, so a standby takes over."""
 
@@ -61,6 +63,7 @@ class Poller:
         self.is_flooding: Final = self._shedder.is_flooding
         self._size = PollSize()
         self._offset: int | None = None
+        self._requested_offset: int | None = None
         self._attempt_started_ms: int | None = None
         self.last_poll_ms: int | None = None
 
@@ -110,7 +113,10 @@ class Poller:
         if not await self._is_ready(stop) or not await self._lead(stop):
             return
         limit = self._size.limit
+        is_retry = self._offset is not None and self._offset == self._requested_offset
         updates = await self._fetch(limit, stop)
+        if is_retry and len(updates) == 1:
+            limit = 1  # Telegram limits a quick retry to one update, so more may be pending
         if not await self._lead(stop):  # Telegram delivers these updates to the new leader too
             return
         admitted = self._shedder.shed(updates, self._clock.now_ms(), limit)
@@ -141,8 +147,9 @@ class Poller:
         # Use short polling for the first request, because readiness depends on it, and while the
         # batch size is reduced, so that it recovers quickly.
         may_wait = self.last_poll_ms is not None and limit == FULL_POLL
+        offset = _LOWEST_OFFSET if self.last_poll_ms is None else self._offset
         fetching = self._get_updates(
-            limit, wait_s=_POLL_S if may_wait else 0, timeout_s=_POLL_S + _TRANSFER_S
+            offset, limit, wait_s=_POLL_S if may_wait else 0, timeout_s=_POLL_S + _TRANSFER_S
         )
         started_s = time.monotonic()
         try:
@@ -158,10 +165,13 @@ class Poller:
             self._offset = None  # Telegram resets update IDs after a week without updates
         return updates
 
-    async def _get_updates(self, limit: int, *, wait_s: int, timeout_s: int) -> list[Json]:
+    async def _get_updates(
+        self, offset: int | None, limit: int, *, wait_s: int, timeout_s: int
+    ) -> list[Json]:
         """Fetch raw JSON, because ``Bot.get_updates`` fails if any update can't be parsed."""
+        self._requested_offset = offset
         fields = {
-            "offset": self._offset,
+            "offset": offset,
             "limit": limit,
             "timeout": wait_s,
             "allowed_updates": ALLOWED_UPDATES,
@@ -187,7 +197,8 @@ class Poller:
         try:
             if self._offset is not None and await self._election.is_leader():
                 await self._inbox.recover()
-                await self._get_updates(1, wait_s=0, timeout_s=_TRANSFER_S)
+                for offset in (_LOWEST_OFFSET, self._offset):  # don't repeat the cancelled poll
+                    await self._get_updates(offset, 1, wait_s=0, timeout_s=_TRANSFER_S)
         except (TelegramError, *REDIS_ERRORS, OSError) as error:
             _log.warning("polling_ended_unconfirmed", error=type(error).__name__)
 

@@ -90,7 +90,9 @@ class PollingLock:
             self._renewed_s = started_s
 
 
-def build_polling_lock(settings: Settings, redis: RedisClient) -> PollingLock:
+def build_polling_lock(
+    settings: Settings, redis: RedisClient, key: str = redis_keys.POLLING_LOCK
+) -> PollingLock:
     if settings.redis_url is None:  # only one bot process can use the embedded Valkey
         return PollingLock(None)
-    return PollingLock(redis.lock(redis_keys.POLLING_LOCK, timeout=LOCK_S))
+    return PollingLock(redis.lock(key, timeout=LOCK_S))

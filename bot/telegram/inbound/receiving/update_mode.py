@@ -20,12 +20,15 @@ from bot.telegram.inbound.receiving.polling_lock import build_polling_lock
 from engine import redis_keys
 from engine.lanes import REDIS_ERRORS, RedisClient, write_even_if_full
 from engine.service.core import heartbeat
+from engine.service.core.tasks import cancel_on_stop
 
 PATH: Final = "/telegram"
 _LEASE_MS: Final = 30_000
 _TRIAL_POLL_S: Final = 1
 """Timeout of a probe poll, long enough for an interrupted poller to reconnect."""
 _MAX_TRIAL_POLLS: Final = 3
+_STARTUP_WAIT_S: Final = 60
+"""How long to wait for the probes of other processes. Telegram can delay each by three seconds."""
 _MAX_CHANGES: Final = 2
 """Maximum webhook changes per ``_CHANGE_WINDOW_S`` before the process exits.
 
@@ -79,6 +82,7 @@ class UpdateMode:
     ) -> None:
         self.urls = WebhookUrls(settings, installation_id)
         self._probe_lock = build_polling_lock(settings, redis)
+        self._startup_lock = build_polling_lock(settings, redis, redis_keys.STARTUP_LOCK)
         self.is_starting = True
         self._bot = bot
         self._redis = redis
@@ -91,7 +95,7 @@ class UpdateMode:
             ProgramError: If another installation is polling or has set a webhook.
         """
         retry = retry_telegram("telegram_unavailable", stop)
-        await retry(attempt_call, self._check_receivers, stop)
+        await cancel_on_stop(retry(attempt_call, self._check_receivers, stop), stop)
 
     async def has_foreign_webhook(self) -> bool:
         """Return whether another installation has set the webhook, or False if the call fails."""
@@ -114,9 +118,11 @@ class UpdateMode:
         # The lock stops our other processes from interrupting the probe. If Redis can't grant it,
         # for example because it is out of memory, the probe is skipped.
         with suppress(*REDIS_ERRORS):
-            # Another process may be running its own probe. We can't see its result, so wait.
-            if await self._probe_lock.try_acquire(wait_s=_MAX_TRIAL_POLLS * _TRIAL_POLL_S):
-                async with self._probe_lock.keep_renewed():
+            async with self._startup_lock.keep_renewed(), self._probe_lock.keep_renewed():
+                # Another process may be running its own probe. We can't see its result, so wait.
+                await self._startup_lock.try_acquire(wait_s=_STARTUP_WAIT_S)
+                # If the polling lock is still taken, one of our own processes is polling.
+                if await self._probe_lock.try_acquire(wait_s=_TRIAL_POLL_S):
                     await self._reject_other_poller()
 
     async def _reject_other_poller(self) -> None:

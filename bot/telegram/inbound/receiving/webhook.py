@@ -128,9 +128,10 @@ class Webhook:
 
     async def _start(self, info: WebhookInfo) -> None:
         """Set the webhook at startup, even if it is already set: the secret may have changed."""
-        if info.url == self._url and self._find_error(info):
+        if info.url == self._url and info.pending_update_count and info.last_error_date:
             # Repeating setWebhook doesn't reset Telegram's backoff of up to two minutes. Deleting
-            # the webhook does, and pending updates are preserved.
+            # the webhook does, and pending updates are preserved. The backoff is per chat, so a
+            # delivery from another chat doesn't show that it has ended.
             await self._bot.delete_webhook()
         await self._set_webhook()
         self._update_mode.is_starting = False

@@ -90,14 +90,14 @@ class _Telegram:
             self._is_polled = False
 
     async def _poll(self, fields: Json, deadline_s: float) -> list[Json]:
-        self._offset = max(self._offset, fields["offset"] or 0)
+        self._offset = max(self._offset, (fields["offset"] or 0) - 1)  # update IDs start at 1
         next_s = min(self._times_s[self._offset : self._offset + 1], default=math.inf)
         await asyncio.sleep(min(fields["timeout"], next_s - self._clock.now_s))
         arrived = bisect(self._times_s, self._clock.now_s + 0.001)
         numbers = range(self._offset, min(self._offset + fields["limit"], arrived))
         await self._cross_line(deadline_s - self._clock.now_s)
         await self._transfer(sum(self._line.updates[n].size for n in numbers), deadline_s)
-        return [{"update_id": number} for number in numbers]
+        return [{"update_id": number + 1} for number in numbers]
 
     async def _cross_line(self, timeout_s: float) -> None:
         line = self._line
@@ -161,7 +161,7 @@ class _Recorder:
 
     async def store_poll(self, updates: Sequence[Json], **_: object) -> bool:
         for update in updates:
-            self.received_s.setdefault(update["update_id"], self._clock.now_s)
+            self.received_s.setdefault(update["update_id"] - 1, self._clock.now_s)
         return True
 
 

@@ -8,12 +8,15 @@ from redis.asyncio import Redis
 
 from bot.telegram.client.api import Json
 from engine import redis_keys
+from engine.service.core.context import Services
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
 from testbed.http_client import open_http
 from testbed.ports import reserve_port
 from testbed.rounds import start_round, wait_for_score
 from testbed.waiting import wait_until
-from tests.bot.running import RunBot
+from tests.bot.running import RunBot, build_poller
+from tests.support.tasks import running
+from tests.testbed.fake_telegram.client import connect
 
 pytestmark = pytest.mark.usefixtures("no_api_timeout")
 
@@ -156,3 +159,35 @@ async def test_readiness_fails_when_polling_fails(telegram: FakeTelegram, run_bo
             return bool(health.json()["failing"] == {"polling": "no activity since startup"})
 
         await wait_until(is_only_polling_failing, "the workers have started")
+
+
+async def test_retried_poll_with_one_update_does_not_count_as_caught_up(
+    services: Services, telegram: FakeTelegram, group: Chat, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("testbed.fake_telegram.updates._QUICK_REPEAT_S", 600)
+    for _ in range(250):
+        await group.send(group.owner, "hello")
+    telegram.faults += [Fault("getUpdates"), Fault("getUpdates", body=b"garbled")]
+    polls = []
+    telegram.updates.on_poll = lambda updates, _: polls.append(
+        (len(updates), services.metrics.polling_behind_ms > 0)
+    )
+    async with (
+        connect(telegram.url, telegram.token) as bot,
+        running(build_poller(services, bot).run),
+    ):
+        await telegram.updates.wait_until_acknowledged()
+    assert polls[2:4] == [(1, False), (100, True)], "each poll sees the state after the one before"
+
+
+async def test_start_and_stop_never_repeat_the_offset_of_the_previous_poll(
+    telegram: FakeTelegram, run_bot: RunBot, group: Chat
+) -> None:
+    """The server would hold such a poll until the client times out."""
+    telegram.updates.throttle_s = 600
+    async with run_bot():
+        await wait_until(lambda: telegram.updates.is_polled, "a long poll waits")
+        assert telegram.calls["getUpdates", 200] == 2, "the probe and the first poll have returned"
+        await group.send(group.owner, "hello")
+        await telegram.updates.wait_until_acknowledged()
+    assert not telegram.updates.is_polled

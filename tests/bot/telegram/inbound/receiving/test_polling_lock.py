@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator
 
 import pytest
+from pydantic import SecretStr
 from redis.asyncio import Redis
 from telegram import Bot
 
@@ -14,7 +15,7 @@ from bot.telegram.inbound.receiving import polling, polling_lock, update_mode
 from bot.telegram.inbound.receiving.polling_lock import PollingLock
 from engine.redis_keys import POLLING_LOCK
 from engine.service.core.context import Services
-from testbed.fake_telegram import Chat, FakeTelegram
+from testbed.fake_telegram import Chat, FakeTelegram, Fault
 from testbed.waiting import wait_until
 from tests.bot.running import build_poller, build_update_mode, make_settings
 from tests.support.services import report_process
@@ -153,3 +154,18 @@ async def test_startup_probe_needs_two_conflicts_if_another_bot_process_is_runni
         await api.get_updates()
     with pytest.raises(OtherPollerError):
         await probing
+
+
+async def test_every_starting_process_probes_even_if_telegram_holds_back_conflicts(
+    services: Services, api: Bot, telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(update_mode, "_TRIAL_POLL_S", 0)
+    conflict = "Conflict: terminated by other getUpdates request"
+    telegram.faults.append(
+        Fault("getUpdates", times=3, status=409, description=conflict, delay_ms=100)
+    )
+    settings = make_settings(telegram, redis_url=SecretStr("redis://shared"))
+    modes = [build_update_mode(settings, services, api) for _ in range(3)]
+    probes = [mode.reject_other_receiver(asyncio.Event()) for mode in modes]
+    for result in await asyncio.gather(*probes, return_exceptions=True):
+        assert isinstance(result, OtherPollerError)

@@ -21,7 +21,7 @@ from bot.telegram.inbound.receiving.update_mode import UpdateMode
 from bot.telegram.inbound.receiving.webhook import Webhook
 from engine import redis_keys
 from engine.service.core.context import Services
-from testbed.fake_telegram import Call, Chat, FakeTelegram
+from testbed.fake_telegram import Call, Chat, FakeTelegram, Fault
 from testbed.http_client import open_http
 from testbed.waiting import wait_until
 from tests.bot.cli.program import run
@@ -248,7 +248,13 @@ async def test_restart_resets_telegram_webhook_backoff(run_bot: RunBot, group: C
     assert webhook is not None
     await group.send(group.owner, "/rules")
     await wait_until(lambda: webhook.last_error, "a post has failed")
+    telegram.faults += [
+        Fault("getWebhookInfo"),
+        slow_check := Fault("getWebhookInfo", delay_ms=300),
+    ]
     async with run_bot(**settings):
+        await wait_until(lambda: not slow_check.times, "the bot checks its webhook")
+        await telegram.private(group.owner).send(group.owner, "another chat gets through")
         await group.wait_for("The rules")
 
 
