@@ -6,5 +6,7 @@ from typing import Final
 
 import httpx
 
-open_http: Final = partial(httpx.AsyncClient, verify=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
-"""Skips loading CA certificates, which takes 0.1 s, because the test servers use plain HTTP."""
+open_http: Final = partial(
+    httpx.AsyncClient, trust_env=False, verify=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+)
+"""Ignores proxies, and skips loading CA certificates (0.1 s), because test servers need neither."""

@@ -173,7 +173,7 @@ async def check_printed_command_finds_the_room(command: str, home: Path) -> None
 
 
 async def check_other_sites_are_shut_out(url: str, telegram_url: str) -> None:
-    async with open_http(trust_env=False) as client:
+    async with open_http() as client:
         with_public_token = await client.post(f"{telegram_url}/bot{FakeTelegram().token}/getMe")
         assert with_public_token.status_code == 401
         as_form = await client.post(f"{url}act", content='{"verb": "flood"}')

@@ -1,5 +1,6 @@
 import asyncio
 import os
+import subprocess
 import sys
 from pathlib import Path
 
@@ -53,3 +54,14 @@ async def test_process_that_does_not_start_is_reported_in_one_line(
     with pytest.raises(ProgramError, match=problem):
         await installation.start("bot")
     installation.kill("bot")
+
+
+def test_tools_bypass_an_exported_proxy_only_for_local_and_exempt_hosts() -> None:
+    program = (
+        "import testbed, urllib.request as r;"
+        "print(*map(r.proxy_bypass, ['127.0.0.1:8081', 'intranet', 'example.org']))"
+    )
+    environment = {"http_proxy": "http://127.0.0.1:9", "NO_PROXY": "intranet"}
+    root = Path(__file__).parents[2]
+    printed = subprocess.check_output([sys.executable, "-c", program], env=environment, cwd=root)
+    assert printed == b"True True False\n"

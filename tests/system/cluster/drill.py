@@ -60,7 +60,7 @@ async def open_drill(
 
 
 async def _is_ready() -> bool:
-    async with open_http(trust_env=False) as client:
+    async with open_http() as client:
         response = await client.get(f"http://127.0.0.1:{PORT}/health/ready")
     return response.is_success
 
