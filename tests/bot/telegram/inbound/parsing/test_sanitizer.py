@@ -16,7 +16,9 @@ from bot.telegram.inbound.parsing.sanitizer import sanitize_update
         ("😂😭😂😭", None, "😂😭😂😭"),
         ("🔥🔥🔥", None, "🔥🔥🔥"),
         ("🍎 🍐 🍊 😂!", "🍎🍐🍊😂", "🍎🍐🍊😂"),
-        ("/ban Ben", None, "_"),
+        ("/ban Ben", None, "/help"),
+        ("/стоп 🙏", None, "/help"),
+        ("/guess", None, "_"),
         ("/help@other_bot", None, None),
     ],
 )
