@@ -64,7 +64,7 @@ class Model:
         if waiting:
             ahead = state.turns.get(it.group, {}).get(lane, 0) - self._turn(it.group, 0) + 1
             if ahead <= 0:
-                cap += cap * self._reserve_percent // 100
+                cap += (cap * self._reserve_percent + 99) // 100
             if len(waiting) >= cap or (len(waiting) >= lane_cap and ahead >= lane_cap):
                 return Admission.FULL
         note = f"\0{it.dedup}" if it.dedup else ""
