@@ -1,9 +1,13 @@
 import asyncio
+import gc
 import resource
 import socket
+import struct
 import sys
+import weakref
 from collections import Counter
 from contextlib import ExitStack, closing, suppress
+from typing import Any
 from urllib.parse import urlencode
 
 import pytest
@@ -15,7 +19,7 @@ from starlette.types import Receive, Scope, Send
 from bot.bodies import MAX_BODY_BYTES
 from bot.web.server import serve
 from testbed.http_client import open_http
-from testbed.waiting import TIMEOUT_S
+from testbed.waiting import TIMEOUT_S, wait_until
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="macOS may refuse its own hard limit")
@@ -136,3 +140,25 @@ async def test_one_connection_can_carry_many_bodies_of_the_largest_size() -> Non
     async with serve("127.0.0.1:0", echo) as port, open_http() as http:
         for _ in range(3):
             assert (await http.post(f"http://127.0.0.1:{port}", content=body)).content == body
+
+
+async def test_reset_connection_is_released_before_its_keep_alive_timeout() -> None:
+    cycles = weakref.WeakSet[Any]()
+
+    async def app(scope: Scope, receive: Receive, send: Any) -> None:
+        cycles.add(send.__self__)
+        await Response()(scope, receive, send)
+
+    async with serve("127.0.0.1:0", app) as port:
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        writer.write(b"GET / HTTP/1.1\r\n\r\n")
+        await reader.readline()
+        no_linger = struct.pack("ii", 1, 0)
+        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, no_linger)
+        writer.close()
+
+        def is_released() -> bool:
+            gc.collect()
+            return not cycles
+
+        await wait_until(is_released, "the request is released", poll_ms=100)

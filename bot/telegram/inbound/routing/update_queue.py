@@ -3,8 +3,9 @@
 import asyncio
 import json
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import count
 
 from cachetools import TTLCache
 
@@ -24,8 +25,8 @@ class UpdateQueue:
         self._queues = services.updates
         self._admins = admins
         self._rejected = RejectedUpdates(services)
-        self._reserve_used = TTLCache[tuple[int, int], int](10_000, ttl=60)
-        """The number of admin commands admitted to a full group, by chat and sender."""
+        self._reserve_used = TTLCache[tuple[int, int], Iterator[int]](10_000, ttl=60)
+        """Counts the admin commands sent to a full group, by chat and sender."""
 
     async def enqueue(self, envelopes: Sequence[Envelope], chat_cap: int) -> None:
         """Enqueue updates, dropping any whose chat or sender has reached its queue limit."""
@@ -56,11 +57,8 @@ class UpdateQueue:
 
     def _try_use_reserve(self, command: Envelope) -> bool:
         sender = command.tg_chat_id, command.tg_sender_id
-        used = self._reserve_used.get(sender, 0)
-        if used >= updates.RESERVED_ADMIN_COMMANDS:
-            return False
-        self._reserve_used[sender] = used + 1
-        return True
+        counter = self._reserve_used.setdefault(sender, count())
+        return next(counter) < updates.RESERVED_ADMIN_COMMANDS
 
     async def _find_urgent(self, envelopes: Sequence[Envelope]) -> list[Envelope]:
         """Return admin commands, except from known non-admins. Uses one Redis call per chat."""
