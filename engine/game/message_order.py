@@ -40,7 +40,7 @@ class Category(StrEnum):
 _REPLIES: Final = (Category.REPLY, Category.REPLY_ELSEWHERE)
 
 LastCalls = Mapping[Category, int]
-"""When the latest call of each category ended in a chat, as ``QueueClock.now_ms`` timestamps."""
+"""When the latest call of each category except ``BOARD`` ended, by ``QueueClock.now_ms``."""
 
 
 class Unsent(NamedTuple):
@@ -74,7 +74,7 @@ class Unsent(NamedTuple):
 
 
 def _rank(unsent: Unsent, last_calls: LastCalls) -> tuple[int, ...]:
-    """Return the priority of a message and its queue position as a time. The lowest goes first."""
+    """Return the priority, the queue position as a time, and any tie-breaker. Lowest goes first."""
     category = unsent.category
     created_ms = unsent.message.created_ms
     last_call_ms = last_calls.get(category, 0)
@@ -88,7 +88,7 @@ def _rank(unsent: Unsent, last_calls: LastCalls) -> tuple[int, ...]:
         case Category.BOARD:
             return 3, created_ms
         case Category.REPLY | Category.REPLY_ELSEWHERE:
-            # After a call of replies, the rest go to the back, where the two categories alternate.
+            # Once replies are sent, the rest go to the back, where the two categories alternate.
             last_reply_ms = max(last_calls.get(each, 0) for each in _REPLIES)
             if created_ms <= last_reply_ms:
                 return 3, last_reply_ms, last_call_ms

@@ -116,8 +116,8 @@ class UpdateWorker(PartitionWorkers):
         tg_sender_ids = {each.tg_sender_id for each in commands}
         non_admin_ids = await self._admins.find_non_admins(commands[0].tg_chat_id, tg_sender_ids)
         from_members = [each for each in commands if each.tg_sender_id in non_admin_ids]
-        from_admins = [each for each in commands if each.tg_sender_id not in non_admin_ids]
-        for command in from_admins:
+        to_run = [each for each in commands if each.tg_sender_id not in non_admin_ids]
+        for command in to_run:  # the dispatcher rejects a sender whose rights are still unknown
             await self._handle_once(command)
             # Store the idempotency key even if the command was rejected. Otherwise a redelivered
             # /resume could end a later pause.
