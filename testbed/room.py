@@ -63,7 +63,7 @@ class Room:
         async def answer() -> bool | None:
             return is_admin
 
-        return await self._commands.handle(request, text, answer, replied_to)
+        return await self._commands.run_or_post_rejection(request, text, answer, replied_to)
 
     async def choose(
         self, setting: Setting, value: str, admin: Account = ANA

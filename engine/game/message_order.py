@@ -64,7 +64,7 @@ class Unsent(NamedTuple):
             return Category.STOP if content.reason == "ended" else Category.ROUND_OVER
         if isinstance(content, SettingsMenu):
             return Category.MENU
-        if DeliveryPolicy.URGENT in content.policy:
+        if DeliveryPolicy.OVERTAKES_BACKLOG in content.policy:
             return Category.CONFIRMATION
         if DeliveryPolicy.BULK in content.policy:
             return Category.DIGEST

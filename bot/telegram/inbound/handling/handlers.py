@@ -195,7 +195,9 @@ class UpdateProcessor:
             request = replace(request, language=language)
         ask_if_admin = partial(self._admins.ask_if_admin, request)
         replied_to = senders.read_author(content.get("reply_to_message", {}))
-        return await self._commands.handle(request, message.text, ask_if_admin, replied_to)
+        return await self._commands.run_or_post_rejection(
+            request, message.text, ask_if_admin, replied_to
+        )
 
 
 def _is_migration(message: Message) -> bool:

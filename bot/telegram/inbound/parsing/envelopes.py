@@ -107,13 +107,13 @@ def read_envelope(update: Json, received_ms: int | None = None) -> Envelope:
 
     For a newly received update, pass ``received_ms`` to store the receive time in its content.
     """
-    envelope = _sort_update(update)
+    envelope = _classify_update(update)
     if received_ms is not None:
         envelope.content[RECEIVED] = received_ms
     return envelope
 
 
-def _sort_update(update: Json) -> Envelope:
+def _classify_update(update: Json) -> Envelope:
     match update:
         case {"callback_query": {"from": {"id": int(tg_user_id)}} as query}:
             tg_chat_id = query.get("message", {}).get("chat", {}).get("id", tg_user_id)
