@@ -12,11 +12,9 @@ class Plan:
         wave_size: The number of groups that act simultaneously while CPU time is measured.
         cpu_warm_up_s: Codemojex deletes a board ten seconds after replacing it, so it takes at
             least that long to reach a steady state.
-        flood_rate: Guesses per second in the flooding room.
-        peak_rate: The rate of the second flood, close to the most that polling can deliver.
-        overload_rate: The rate of the third flood, in all ``overload_rooms`` together. Each of its
-            accounts sends one guess per second.
-        overload_warm_up_s: Its latency is measured after this time, when load shedding has begun.
+        flood_rates: Guesses per second in the flooding room, for each step of the sweep. Polling
+            delivers at most 100 updates per ``flood_round_trip_ms``, plus the time to send them.
+        flood_warm_up_s: Latency is measured after this time, when any load shedding has begun.
         stall_rate: The flood rate during the database stall.
         stall_s: How long writers are blocked. The default SQLite busy timeout is five seconds.
         after_stall_s: How long latency is measured after the stall.
@@ -25,19 +23,16 @@ class Plan:
 
     wave_size: int = 200
     cpu_warm_up_s: float = 12
-    cpu_measure_s: float = 30
+    cpu_measure_s: float = 20
     quiet_groups: int = 100
-    flood_rate: int = 600
-    peak_rate: int = 800
-    overload_rate: int = 1_500
-    overload_rooms: int = 20
-    overload_round_trip_ms: int = 30
-    overload_warm_up_s: float = 10
+    flood_rates: tuple[int, ...] = (300, 800, 1_500, 2_000, 2_500)
+    flood_round_trip_ms: int = 30
+    flood_warm_up_s: float = 8
     stall_rate: int = 500
     stall_s: float = 4.5
     after_stall_s: float = 7.5
     latency_warm_up_s: float = 3
-    latency_measure_s: float = 20
+    latency_measure_s: float = 9
     grace_s: float = 5
 
 
@@ -46,11 +41,8 @@ QUICK_PLAN: Final = Plan(
     cpu_warm_up_s=0,
     cpu_measure_s=0.1,
     quiet_groups=20,
-    flood_rate=100,
-    peak_rate=150,
-    overload_rate=200,
-    overload_rooms=2,
-    overload_warm_up_s=0,
+    flood_rates=(100, 200),
+    flood_warm_up_s=0,
     stall_rate=100,
     stall_s=0.5,
     after_stall_s=1,

@@ -1,16 +1,22 @@
-"""The latency and crash scenarios. They test one bot at a time, and return table cells by row."""
+"""The latency and crash scenarios. They test one bot at a time."""
 
 import asyncio
 import time
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import cycle
 from typing import Final
 
 from benchmarks.comparison.bots import RunningBot
 from benchmarks.comparison.plan import Plan
 from benchmarks.crowd import offer
-from benchmarks.latency import compute_percentile, detect_overload, select_since, wait_for_replies
+from benchmarks.latency import (
+    Latency,
+    compute_percentile,
+    detect_overload,
+    select_since,
+    wait_for_replies,
+)
 from benchmarks.players import INTERVAL_S, Group
 from testbed.waiting import TIMEOUT_S
 
@@ -19,41 +25,45 @@ INVALID: Final = "invalid"
 NEVER_STORED: Final = "Crash: guesses never stored"
 NEVER_REPLIED: Final = "Crash: guesses never replied to"
 _FLOODERS: Final = 300
+_MIN_RATE_SHARE: Final = 0.98
+"""The share of a flood rate that the load generator must reach."""
+
+
+@dataclass(frozen=True, slots=True)
+class FloodResult:
+    """The quiet-room p95 latency during a flood of ``rate`` guesses per second."""
+
+    rate: int
+    p95: Latency
+    stored_share: float
+
+    def __str__(self) -> str:
+        return f"{self.p95} ({self.stored_share:.0%})"
 
 
 async def measure_quiet(bot: RunningBot, plan: Plan) -> dict[str, str]:
     groups = await bot.open_groups(plan.quiet_groups)
-    return {"Quiet-room p95 latency, no flood": await _measure_p95(groups, plan)}
+    return {"Quiet-room p95 latency, no flood": str(await _measure_p95(groups, plan) or INVALID)}
 
 
-async def measure_flood(
-    bot: RunningBot, plan: Plan, rate: int, *, rooms: int = 1, accounts: int = _FLOODERS
-) -> dict[str, str]:
-    """Flood some rooms, and measure the latency in the others and the share that is stored."""
-    flooded = await bot.open_groups(rooms)
-    quiet = await bot.open_groups(plan.quiet_groups)
-    stored_before = bot.count_stored_guesses()
+async def measure_flood(bot: RunningBot, plan: Plan, rate: int) -> FloodResult | None:
+    """Flood one room. Return None if the load generator was overloaded or missed the rate."""
+    bot.telegram.round_trip_ms = plan.flood_round_trip_ms
+    timing = replace(plan, latency_warm_up_s=plan.flood_warm_up_s)
+    flooded, *quiet = await bot.open_groups(1 + plan.quiet_groups)
 
     async def flood() -> float:
-        await _flood(flooded, plan, rate, accounts)
+        await _flood(flooded, timing, rate)
         await asyncio.sleep(plan.grace_s)
         stored_quiet = sum(guess.replied.is_set() for group in quiet for guess in group.guesses)
-        sent = sum(len(group.guesses) for group in flooded)
-        return (bot.count_stored_guesses() - stored_before - stored_quiet) / sent
+        return (bot.count_stored_guesses() - stored_quiet) / len(flooded.guesses)
 
-    p95, share = await asyncio.gather(_measure_p95(quiet, plan), flood())
-    title = f"Quiet-room p95 latency (share stored), flood of {rate:,} guesses/s"
-    if rooms > 1:
-        title += f" in {rooms} rooms"
-    return {title: INVALID if p95 == INVALID else f"{p95} ({share:.0%})"}
-
-
-async def measure_overload(bot: RunningBot, plan: Plan) -> dict[str, str]:
-    """Flood many rooms over a short round trip, so that the CPU is the bottleneck."""
-    bot.telegram.round_trip_ms = plan.overload_round_trip_ms
-    timing = replace(plan, latency_warm_up_s=plan.overload_warm_up_s)
-    rate = plan.overload_rate
-    return await measure_flood(bot, timing, rate, rooms=plan.overload_rooms, accounts=rate)
+    p95, share = await asyncio.gather(_measure_p95(quiet, timing), flood())
+    sent = flooded.guesses
+    reached_rate = len(sent) / (sent[-1].sent_s - sent[0].sent_s)
+    if p95 is None or reached_rate < _MIN_RATE_SHARE * rate:
+        return None
+    return FloodResult(rate, p95, share)
 
 
 async def measure_stall(bot: RunningBot, plan: Plan) -> dict[str, str]:
@@ -67,9 +77,9 @@ async def measure_stall(bot: RunningBot, plan: Plan) -> dict[str, str]:
         await asyncio.sleep(plan.latency_warm_up_s)
         await bot.block_database(plan.stall_s)
 
-    flooding = _flood([flooded], timing, plan.stall_rate, _FLOODERS)
+    flooding = _flood(flooded, timing, plan.stall_rate)
     p95, _, _ = await asyncio.gather(_measure_p95(quiet, timing), flooding, stall())
-    return {"Quiet-room p95 latency after a database stall": p95}
+    return {"Quiet-room p95 latency after a database stall": str(p95 or INVALID)}
 
 
 async def measure_crash(bot: RunningBot, plan: Plan) -> dict[str, str]:
@@ -103,20 +113,14 @@ async def measure_crash(bot: RunningBot, plan: Plan) -> dict[str, str]:
     }
 
 
-async def _flood(groups: Sequence[Group], plan: Plan, rate: int, accounts: int) -> None:
-    for group in groups:
-        group.chat.on_text = lambda _: None  # matching these replies would overload the generator
-    users = [groups[0].chat.telegram.user("Flooder") for _ in range(accounts)]
-    flooders = cycle(zip(cycle(groups), users))
-
-    async def send() -> None:
-        group, user = next(flooders)
-        await group.type_guess(user)
-
-    await offer(send, rate, plan.latency_warm_up_s + plan.latency_measure_s)
+async def _flood(group: Group, plan: Plan, rate: int) -> None:
+    group.chat.on_text = lambda _: None  # matching these replies would overload the generator
+    flooders = cycle([group.chat.telegram.user("Flooder") for _ in range(_FLOODERS)])
+    duration_s = plan.latency_warm_up_s + plan.latency_measure_s
+    await offer(lambda: group.type_guess(next(flooders)), rate, duration_s)
 
 
-async def _measure_p95(groups: Sequence[Group], plan: Plan) -> str:
+async def _measure_p95(groups: Sequence[Group], plan: Plan) -> Latency | None:
     """Send guesses on a fixed schedule, so that a slow bot receives the same load as a fast one."""
     rotation = cycle(groups)
     measured_from_s = time.monotonic() + plan.latency_warm_up_s
@@ -126,4 +130,4 @@ async def _measure_p95(groups: Sequence[Group], plan: Plan) -> str:
     )
     guesses = select_since(measured_from_s, (group.guesses for group in groups))
     await wait_for_replies(guesses, plan.grace_s)
-    return INVALID if is_overloaded else str(compute_percentile(guesses, 95))
+    return None if is_overloaded else compute_percentile(guesses, 95)

@@ -1,6 +1,7 @@
-"""Runs the comparison, and prints the table for docs/scaling.md."""
+"""Runs the comparison, prints the table for docs/scaling.md, and plots the flood sweep."""
 
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Final
 
 import uvloop
@@ -33,13 +34,14 @@ All bots use aiohttp, uvloop and the same GC settings. Telegram's rate limits ar
 CPU time: updates arrive {plan.wave_size} at a time (heavy load) or one at a time (light load).
 Latency: measured in {plan.quiet_groups} groups that each type a guess every {interval_s} s.
 Flood: one room for {flood_s:g} s. Stored guesses are counted {plan.grace_s:g} s after it ends.
-The flood in {plan.overload_rooms} rooms has a round trip of {plan.overload_round_trip_ms} ms, \
-and is measured after {plan.overload_warm_up_s:g} s.
+It has a round trip of {plan.flood_round_trip_ms} ms, and latency is measured after \
+{plan.flood_warm_up_s:g} s.
 If a flood is too fast for polling, Codemojex drops the excess, whereas the other bots fall behind.
 Stall: writers are blocked for {plan.stall_s:g} s during a flood of {plan.stall_rate} guesses/s.
 Crash: SIGKILL at the worst moment, just after the bot acknowledges {plan.quiet_groups} guesses.
 The bot is restarted immediately, and Valkey keeps running as an external server.
 See docs/scaling.md for the method and its limitations."""
+_RESULTS: Final = Path(__file__).parents[1] / "results"
 _MINUTES_PER_BOT: Final = 4
 
 _Cells = dict[str, str]
@@ -70,6 +72,7 @@ def print_comparison(*, is_quick: bool) -> None:
     for bot in bots:
         print(f"Measuring latency and crash recovery: {bot.name} ...", flush=True)
         columns[bot] |= uvloop.run(_run_scenarios(bot, plan))
+    _sweep(columns, plan, _RESULTS / ("sweep-quick.png" if is_quick else "sweep.png"))
     _print_table(columns, plan)
     for title in (scenarios.NEVER_STORED, scenarios.NEVER_REPLIED):
         if int(columns[CODEMOJEX][title]):
@@ -91,18 +94,35 @@ async def _run_scenarios(bot: Bot, plan: Plan) -> _Cells:
     async with run_bot(bot) as running:
         crash = await running.watch(scenarios.measure_crash(running, plan))
         quiet = await running.watch(scenarios.measure_quiet(running, plan))
-        flood = await running.watch(scenarios.measure_flood(running, plan, plan.flood_rate))
-    # A flood may leave a backlog, so each remaining scenario starts a new bot.
-    async with run_bot(bot) as running:
-        peak = await running.watch(scenarios.measure_flood(running, plan, plan.peak_rate))
-    async with run_bot(bot) as running:
-        overload = await running.watch(scenarios.measure_overload(running, plan))
-    async with run_bot(bot) as running:
         stall = await running.watch(scenarios.measure_stall(running, plan))
-    cells = quiet | flood | peak | overload | stall | crash
+    cells = quiet | stall | crash
     for title, text in cells.items():
         print(f"  {title}: {text}")
     return cells
+
+
+def _sweep(columns: Mapping[Bot, _Cells], plan: Plan, plot_path: Path) -> None:
+    """Add a row per flood rate, and plot them. The bots alternate, because core speed varies."""
+    from benchmarks.comparison.plot import plot_sweep  # noqa: PLC0415 - tests don't have Matplotlib
+
+    sweeps: dict[str, list[scenarios.FloodResult]] = {bot.name: [] for bot in columns}
+    for rate in plan.flood_rates:
+        title = f"Quiet-room p95 latency (share stored), flood of {rate:,} guesses/s"
+        print(f"{title} ...", flush=True)
+        for bot, cells in columns.items():
+            result = uvloop.run(_run_flood(bot, plan, rate))
+            cells[title] = str(result or scenarios.INVALID)
+            print(f"  {bot.name}: {cells[title]}", flush=True)
+            if result is not None:
+                sweeps[bot.name].append(result)
+    setup = f"One room floods, and {plan.quiet_groups} others play"
+    plot_sweep(sweeps, f"{setup} (polling, {plan.flood_round_trip_ms} ms round trip)", plot_path)
+    print(f"The plot is in {plot_path}.")
+
+
+async def _run_flood(bot: Bot, plan: Plan, rate: int) -> scenarios.FloodResult | None:
+    async with run_bot(bot) as running:  # a new bot, because a flood may leave a backlog
+        return await running.watch(scenarios.measure_flood(running, plan, rate))
 
 
 def _format_cost(cost: Cost) -> str:
@@ -116,7 +136,7 @@ def _print_table(columns: Mapping[Bot, _Cells], plan: Plan) -> None:
     for title in columns[CODEMOJEX]:
         table.add_row(title, *(cells[title] for cells in columns.values()))
     Console(width=200).print(table)  # don't truncate results in a narrow terminal
-    flood_s = plan.latency_warm_up_s + plan.latency_measure_s
+    flood_s = plan.flood_warm_up_s + plan.latency_measure_s
     print(
         _NOTES.format(
             plan=plan, round_trip_ms=ROUND_TRIP_MS, interval_s=INTERVAL_S, flood_s=flood_s

@@ -76,11 +76,16 @@ async def test_unresponsive_bot_ends_the_benchmark(monkeypatch: pytest.MonkeyPat
         await measure_costs([bot], QUICK_PLAN)
 
 
-async def test_overloaded_generator_invalidates_results(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("benchmarks.latency._MAX_CPU_SHARE", 0)
+@pytest.mark.parametrize(
+    ("limit", "value"),
+    [("latency._MAX_CPU_SHARE", 0), ("comparison.scenarios._MIN_RATE_SHARE", 99)],
+)
+async def test_overloaded_or_slow_generator_invalidates_results(
+    monkeypatch: pytest.MonkeyPatch, limit: str, value: int
+) -> None:
+    monkeypatch.setattr(f"benchmarks.{limit}", value)
     async with run_bot(PLAIN_BOT) as bot:
-        cells = await bot.watch(scenarios.measure_flood(bot, QUICK_PLAN, rate=100))
-    assert set(cells.values()) == {scenarios.INVALID}
+        assert await bot.watch(scenarios.measure_flood(bot, QUICK_PLAN, rate=100)) is None
 
 
 @pytest.mark.parametrize(("missing", "text"), [(5, "0.25 s"), (6, "over ")])
