@@ -25,6 +25,7 @@ INVALID: Final = "invalid"
 NEVER_STORED: Final = "Crash: guesses never stored"
 NEVER_REPLIED: Final = "Crash: guesses never replied to"
 _FLOODERS: Final = 300
+_COUNT_INTERVAL_S: Final = 0.5
 _MIN_RATE_SHARE: Final = 0.98
 """The share of a flood rate that the load generator must reach."""
 
@@ -54,7 +55,11 @@ async def measure_flood(bot: RunningBot, plan: Plan, rate: int) -> FloodResult |
 
     async def flood() -> float:
         await _flood(flooded, timing, rate)
-        await asyncio.sleep(plan.grace_s)
+        deadline_s = time.monotonic() + plan.grace_s
+        while (remaining_s := deadline_s - time.monotonic()) > 0:
+            await asyncio.sleep(min(remaining_s, _COUNT_INTERVAL_S))
+            if bot.count_stored_guesses() == sum(len(group.guesses) for group in (flooded, *quiet)):
+                return 1.0
         stored_quiet = sum(guess.replied.is_set() for group in quiet for guess in group.guesses)
         return (bot.count_stored_guesses() - stored_quiet) / len(flooded.guesses)
 

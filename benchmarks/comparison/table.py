@@ -42,7 +42,7 @@ Crash: SIGKILL at the worst moment, just after the bot acknowledges {plan.quiet_
 The bot is restarted immediately, and Valkey keeps running as an external server.
 See docs/scaling.md for the method and its limitations."""
 _RESULTS: Final = Path(__file__).parents[1] / "results"
-_MINUTES_PER_BOT: Final = 4.3
+_MINUTES_PER_BOT: Final = 4
 
 _Cells = dict[str, str]
 """The results of one bot, by row title."""
