@@ -56,9 +56,11 @@ async def measure_flood(bot: RunningBot, plan: Plan, rate: int) -> FloodResult |
     async def flood() -> float:
         await _flood(flooded, timing, rate)
         deadline_s = time.monotonic() + plan.grace_s
-        while (remaining_s := deadline_s - time.monotonic()) > 0:
+        while time.monotonic() < deadline_s:  # wait_until could overshoot, and inflate the share
+            remaining_s = deadline_s - time.monotonic()
             await asyncio.sleep(min(remaining_s, _COUNT_INTERVAL_S))
-            if bot.count_stored_guesses() == sum(len(group.guesses) for group in (flooded, *quiet)):
+            sent_count = sum(len(group.guesses) for group in (flooded, *quiet))
+            if bot.count_stored_guesses() == sent_count:
                 return 1.0
         stored_quiet = sum(guess.replied.is_set() for group in quiet for guess in group.guesses)
         return (bot.count_stored_guesses() - stored_quiet) / len(flooded.guesses)
