@@ -1,11 +1,15 @@
 """What a group sees when more messages are waiting than Telegram accepts at a time."""
 
+from itertools import cycle, islice, permutations
+
 import pytest
 from redis.asyncio import Redis
 
 from bot.settings import Settings
+from engine.ids import JOB
+from engine.lanes import Lanes
 from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, User
-from testbed.rounds import is_board, live_boards, start_round
+from testbed.rounds import is_board, list_keys, live_boards, start_round
 from tests.bot.running import wait_until_idle
 from tests.bot.telegram.guessing import hold_messages
 
@@ -75,3 +79,37 @@ async def test_help_links_to_the_admin_commands_and_both_pages_can_share_a_messa
             await group.send(ben, command)
     reply = await group.wait_for("For admins: /pause · /adminhelp")
     assert reply.text.count("/ignore · ") == 1
+
+
+async def guess_together(
+    bot: Settings, redis: Redis, group: Chat, count: int, players: list[User]
+) -> list[str]:
+    """Start a round, type wrong guesses that are scored in full batches, and return them."""
+    right, _ = await start_round(bot, group, group.owner)
+    rows = map("".join, permutations(list_keys(live_boards(group)[-1]), 4))
+    guesses = list(islice((row for row in rows if row != right), count))
+    guess_queue = Lanes(redis, "cm", job_kind=JOB)
+    async with hold_messages(group.telegram, redis):
+        await guess_queue.pause_queue()
+        for player, guess in zip(cycle(players), guesses):
+            await group.send(player, guess)
+        await wait_until_idle(group.telegram, redis)
+        await guess_queue.resume_queue()
+    await wait_until_idle(group.telegram, redis)
+    return guesses
+
+
+async def test_board_lists_twelve_guesses_from_one_batch(
+    bot: Settings, redis: Redis, group: Chat, ben: User
+) -> None:
+    guesses = await guess_together(bot, redis, group, 12, [ben])
+    _, board = live_boards(group)
+    assert [guess for guess in guesses if guess not in board.text.replace("\u200e", "")] == []
+
+
+async def test_board_summary_counts_every_guess_and_player_of_several_batches(
+    bot: Settings, redis: Redis, group: Chat
+) -> None:
+    players = [group.telegram.user(f"Player {number}") for number in range(60)]
+    await guess_together(bot, redis, group, 130, players)
+    assert "130 guesses by 60 players" in live_boards(group)[-1].text
