@@ -30,6 +30,8 @@ class UpdateQueue:
 
     async def enqueue(self, envelopes: Sequence[Envelope], chat_cap: int) -> None:
         """Enqueue updates, dropping any whose chat or sender has reached its queue limit."""
+        if not envelopes:
+            return
         memberships = [each for each in envelopes if each.kind is UpdateKind.MEMBERSHIP]
         await self._queues.enqueue_many(map(build_job, memberships), cap=NO_CAP, lane_cap=NO_CAP)
 

@@ -14,7 +14,7 @@ from bot.telegram.inbound.parsing.senders import locate_message
 from bot.telegram.inbound.routing.inbox import Inbox
 from engine import redis_keys
 from engine.game.messages import DeletionOffer, Reason, Rejection
-from engine.game.model import Account
+from engine.game.model import Account, BoardMessage
 from engine.lanes import State
 from engine.service.core.context import Outcome, Services
 from engine.service.core.limits import SCORING_BATCH
@@ -236,7 +236,7 @@ async def test_concurrent_button_guesses_from_1000_players_are_all_accepted(
     for _ in range(1_000):
         presses += await build_winning_presses(round_, group, telegram.user("Player"))
     board_id = presses[0]["callback_query"]["message"]["message_id"]
-    await record_newest_board(services.redis, playing.location, board_id)
+    await record_newest_board(services.redis, playing.location, BoardMessage(board_id, None))
     for press in presses:
         press["callback_query"]["message"]["message_id"] = board_id
     await inbox.store(presses)
