@@ -1,17 +1,24 @@
 """What scoring tells the chat, the player who pressed a button, and the Mini App."""
 
+import json
 from dataclasses import replace
 
+from engine import redis_keys
 from engine.game.messages import BoardUpdate, GuessResult, Leaderboard, RoundOver, Winner
 from engine.game.request_id import miniapp_request_id
 from engine.service.core.directory import register_player
 from engine.service.core.requests import Request
 from engine.service.play.intake import GuessIntake
-from engine.service.workers.scoring import PressAnswer, score_guesses
+from engine.service.workers.scoring import PressAnswer, ScoreWorker, score_guesses
 from engine.store import rounds
+from engine.store.privacy import NO_NAME
 from testbed.room import ANA, BEN, Room, score_all, unsent
+from testbed.waiting import wait_until
+from tests.engine.service.deleting import finish_deletions, press_delete
 from tests.engine.service.play.spelling import play, send, spell
+from tests.support.databases import on_both
 from tests.support.services import claim
+from tests.support.tasks import running
 
 
 async def submit(room: Room, request: Request, letters: str) -> None:
@@ -97,3 +104,49 @@ async def test_button_and_mini_app_guesses_edit_board_and_are_posted_only_if_bes
     assert toasts == {presses[0].request_id: "best", presses[1].request_id: "scored"}
     assert [answer.outcome for answer in await room.messages(GuessResult)] == ["best"]
     assert len(await room.messages(BoardUpdate)) == edits + 3
+
+
+async def test_quiet_room_is_scored_before_a_busy_room_that_guessed_earlier(room: Room) -> None:
+    services = room.services
+    quiet = Room(services, -1002)
+    for each, guesses in ((room, "efgh efga aefg aegh"), (quiet, "efgh")):
+        await each.post("/newgame")
+        await send(each, guesses)
+    async with services.redis.pubsub() as changes:
+        await changes.subscribe(redis_keys.CHANGES)
+        async with running(ScoreWorker(services, lambda _: None, lease_ms=30_000).run):
+            first_commit = await wait_until(
+                lambda: changes.get_message(ignore_subscribe_messages=True), "a batch is scored"
+            )
+    room_ids, _ = json.loads(first_commit["data"])
+    assert room_ids == [(await quiet.round()).room_id]
+
+
+@on_both
+async def test_large_batch_writes_three_replies_that_hold_every_result(room: Room) -> None:
+    await room.post("/newgame")
+    guesses = [await room.wrong(number % 7) for number in range(40)]
+    for guess in guesses:
+        await room.post(guess)
+    await score_all(room.services)
+    first, *others = await room.messages(GuessResult)
+    assert len(others) == 2
+    assert ["".join(each.guess.emoji) for each in (*first.earlier, first, *others)] == guesses
+
+
+async def test_late_guesses_do_not_share_a_row_with_counted_ones(room: Room) -> None:
+    await room.post("/newgame")
+    await play(room, "efgh efga aefg aegh abcd efgh efga")
+    replies = await room.messages(GuessResult)
+    assert [len(each.earlier) for each in replies if each.is_counted] == [1, 0, 0]
+    assert [each.earlier for each in replies if not each.is_counted] == [(), ()]
+
+
+async def test_deleteme_removes_the_name_from_results_that_share_a_row(room: Room) -> None:
+    await room.post("/newgame")
+    await send(room, "efgh", BEN)
+    await play(room, "efga aefg aegh")
+    await press_delete(room, BEN)
+    await finish_deletions(room.services)
+    first, *_ = await room.messages(GuessResult)
+    assert [each.guess.name for each in first.earlier] == [NO_NAME]
