@@ -27,7 +27,7 @@ class LocalBot:
         spec = self._spec
         installation = self.installation
         installation.python = find_baseline_python() or installation.python
-        if spec.variant != "fair" or spec.flood.store_ms:
+        if spec.variant != "fair" or spec.slowdown_note:
             installation.program = ["-P", variants.__file__, spec.variant, str(spec.flood.store_ms)]
         settings = {}
         if spec.via == "webhook" or spec.scenario == "miniapp":
@@ -35,6 +35,7 @@ class LocalBot:
             self.public_url = settings["CODEMOJEX_PUBLIC_URL"]
         # Always set the ceiling, because CODEMOJEX_BASELINE may have another default.
         settings["CODEMOJEX_ROOM_CEILING"] = str(spec.ceiling or DEFAULT_CEILING)
+        settings[variants.CPU_MS_VARIABLE] = str(spec.flood.cpu_ms)
         await asyncio.to_thread(installation.configure, telegram_url, token, **settings)
         if spec.setup == "up":
             await installation.start("up")

@@ -147,6 +147,8 @@ class RunSpec:
     @property
     def slowdown_note(self) -> str:
         """A note on how the test artificially slows the bot, or an empty string if it doesn't."""
+        if self.flood.cpu_ms:
+            return f"Scoring is slowed by {self.flood.cpu_ms} ms of CPU time per guess."
         if not self.flood.store_ms:
             return ""
         return (
@@ -164,9 +166,9 @@ class RunSpec:
         """Whether quiet-room latency is measured from the moment the bot fetches the update.
 
         ``getUpdates`` returns updates in order, so no bot can fetch a guess before the burst that
-        precedes it.
+        precedes it. In ``slow-cpu``, the wait for the next poll would hide the time in the bot.
         """
-        return self.scenario == "burst" and self.via == "polling"
+        return self.via == "polling" and (self.scenario == "burst" or self.flood.cpu_ms > 0)
 
     @property
     def baseline_s(self) -> float:
