@@ -4,11 +4,11 @@ Telegram gives a busy group only one call every few seconds, which all of its to
 docs/architecture.md#message-delivery.
 """
 
-from collections.abc import Mapping, Sequence
-from enum import StrEnum, auto
-from typing import Final, NamedTuple
+from collections.abc import Sequence
+from typing import NamedTuple
 
 from engine.game.messages import (
+    NEW_BOARD,
     BoardUpdate,
     DailyFinished,
     DeliveryPolicy,
@@ -17,30 +17,9 @@ from engine.game.messages import (
     Message,
     OutgoingMessage,
     RoundOver,
-    SettingsMenu,
+    Urgency,
 )
 from engine.game.model import Room, Round
-
-
-class Category(StrEnum):
-    """The scheduling class of a message."""
-
-    CONFIRMATION = auto()
-    MENU = auto()
-    ROUND_OVER = auto()
-    STOP = auto()
-    """The round-over message of a stopped round, which any member can trigger at will."""
-    BOARD = auto()
-    REPLY = auto()
-    REPLY_ELSEWHERE = auto()
-    """A reply in a topic or comment thread that has no open round."""
-    DIGEST = auto()
-
-
-_REPLIES: Final = (Category.REPLY, Category.REPLY_ELSEWHERE)
-
-LastCalls = Mapping[Category, int]
-"""When the latest call of each category except ``BOARD`` ended, by ``QueueClock.now_ms``."""
 
 
 class Unsent(NamedTuple):
@@ -51,89 +30,99 @@ class Unsent(NamedTuple):
     open_round: Round | None
 
     @property
-    def category(self) -> Category:
-        """The category that decides when this message is sent."""
+    def urgency(self) -> Urgency:
+        """The urgency that the message type declares, adjusted to what the room shows now."""
         content = self.message.content
-        if isinstance(content, BoardUpdate):
-            has_board = self.open_round and self.room.has_board_of(self.open_round.id)
-            # A request for an existing board may only get the reply "The board is just above".
-            return Category.REPLY if content.is_new and has_board else Category.BOARD
-        if self.open_round and is_on_board(content, self.room, self.open_round):
-            return Category.BOARD
-        if isinstance(content, RoundOver):
-            return Category.STOP if content.reason == "ended" else Category.ROUND_OVER
-        if isinstance(content, SettingsMenu):
-            return Category.MENU
-        if DeliveryPolicy.OVERTAKES_BACKLOG in content.policy:
-            return Category.CONFIRMATION
-        if DeliveryPolicy.BULK in content.policy:
-            return Category.DIGEST
-        if self.open_round and self.message.channel_post_id in {None, self.room.channel_post_id}:
-            return Category.REPLY
-        return Category.REPLY_ELSEWHERE
+        match content:
+            case BoardUpdate(is_new=True) if self._has_current_board():  # as for /board
+                return Urgency.REPLY
+            case GuessResult() if not is_on_board(content, self.room, self.open_round):
+                return Urgency.REPLY
+            case RoundOver(reason="ended") if self.room.board or self.open_round:
+                return Urgency.BOARD  # it removes a board, or the next board waits for it
+            case RoundOver() if not self.room.has_board_of(content.round_id):
+                # Rounds without a board cost no call, so a stream of them could starve the chat.
+                return max(content.urgency, Urgency.BOARD)
+        return content.urgency
+
+    @property
+    def is_near_game(self) -> bool:
+        """Whether the message is for a topic or comment thread that has an open round."""
+        is_in_thread = self.message.channel_post_id in {None, self.room.channel_post_id}
+        return self.open_round is not None and is_in_thread
+
+    def _has_current_board(self) -> bool:
+        return self.open_round is not None and self.room.has_board_of(self.open_round.id)
 
 
-def _rank(unsent: Unsent, last_calls: LastCalls) -> tuple[int, ...]:
-    """Return the priority, the queue position as a time, and any tie-breaker. Lowest goes first."""
-    category = unsent.category
+class LastReply(NamedTuple):
+    """A chat's latest call for ``Urgency.REPLY``. ``sent_ms`` is a ``QueueClock.now_ms`` time."""
+
+    sent_ms: int = 0
+    was_near_game: bool = False
+
+
+class _Rank(NamedTuple):
+    """A sort key. The lowest goes first, and ties keep the order of the backlog."""
+
+    urgency: Urgency
+    waits_since_ms: int
+    had_last_turn: bool = False
+
+
+def _rank(unsent: Unsent, last_reply: LastReply) -> _Rank:
     created_ms = unsent.message.created_ms
-    last_call_ms = last_calls.get(category, 0)
-    match category:
-        case Category.CONFIRMATION:
-            return 1, created_ms
-        case Category.MENU:
-            return 2, created_ms
-        case Category.ROUND_OVER | Category.STOP:  # each overtakes any other message only once
-            return 3, last_call_ms + 1
-        case Category.BOARD:
-            return 3, created_ms
-        case Category.REPLY | Category.REPLY_ELSEWHERE:
-            # Once replies are sent, the rest go to the back, where the two categories alternate.
-            last_reply_ms = max(last_calls.get(each, 0) for each in _REPLIES)
-            if created_ms <= last_reply_ms:
-                return 3, last_reply_ms, last_call_ms
-            return 3, created_ms
-        case Category.DIGEST:
-            return 4, created_ms
+    if unsent.urgency is not Urgency.REPLY:
+        return _Rank(unsent.urgency, created_ms)
+    # Replies wait in one FIFO queue with the boards, so that neither can starve the other.
+    if created_ms > last_reply.sent_ms:
+        return _Rank(Urgency.BOARD, created_ms)
+    # Each reply that is sent moves the waiting ones to the back of that queue. There, the replies
+    # near a game take turns with those in other topics and threads.
+    had_last_turn = unsent.is_near_game == last_reply.was_near_game
+    return _Rank(Urgency.BOARD, last_reply.sent_ms, had_last_turn)
 
 
-def choose_next(backlog: Sequence[Unsent], last_calls: LastCalls) -> list[Unsent]:
+def choose_next(backlog: Sequence[Unsent], last_reply: LastReply) -> list[Unsent]:
     """Return the message that gets the next call, followed by those that might share that call.
 
     ``backlog`` holds the messages of one chat, oldest first, without the obsolete ones.
+    ``plan_call`` always sends the first message, and merges as many of the others as it can.
     """
-    ready = _list_ready(backlog)
-    first = min(ready, key=lambda each: _rank(each, last_calls))
-    if first.category in {Category.ROUND_OVER, Category.STOP, Category.DIGEST}:
-        return [first]
-    categories = {first.category, Category.BOARD, *_REPLIES}
-    in_room = [each for each in ready if each.room.id == first.room.id and each is not first]
-    return [first, *(each for each in in_room if each.category in categories)]
+    ready = _list_ready(backlog, last_reply)
+    first = min(ready, key=lambda each: _rank(each, last_reply))
+    others = [each for each in ready if each.room.id == first.room.id and each is not first]
+    return [first, *(each for each in others if not isinstance(each.message.content, RoundOver))]
 
 
-def _list_ready(backlog: Sequence[Unsent]) -> list[Unsent]:
-    """Leave out the messages that must appear below another unsent message in their room.
-
-    Rounds appear in order, and a board that is reposted for /guesses follows that list.
-    """
+def _list_ready(backlog: Sequence[Unsent], last_reply: LastReply) -> list[Unsent]:
+    """Leave out the messages that must appear below another unsent message in their room."""
     endings = [each for each in backlog if isinstance(each.message.content, RoundOver)]
     oldest_endings = {each.room.id: each for each in reversed(endings)}
+    long_reply_room_ids = {each.room.id for each in backlog if each.message.content.is_long_reply}
     listing_room_ids = set()
     ready = []
     for each in backlog:
-        content = each.message.content
-        if isinstance(content, GuessList):
-            listing_room_ids.add(each.room.id)
-        if each.room.id in listing_room_ids and content == BoardUpdate(follows_list=True):
-            continue
-        follows_ending = oldest_endings.get(each.room.id, each) is not each
-        if follows_ending and each.category in {Category.BOARD, Category.ROUND_OVER, Category.STOP}:
-            continue
+        message, room, _ = each
+        if isinstance(message.content, GuessList):
+            listing_room_ids.add(room.id)
+        if room.id in listing_room_ids and message.content == BoardUpdate(follows_list=True):
+            continue  # the board for /guesses follows that list
+        is_request = message.content == NEW_BOARD and each.urgency is Urgency.REPLY
+        if (
+            is_request
+            and room.id in long_reply_room_ids
+            and message.created_ms > last_reply.sent_ms
+        ):
+            continue  # /board waits for one call of replies, which could hide the board
+        follows_ending = oldest_endings.get(room.id, each) is not each
+        if follows_ending and each.urgency in {Urgency.ROUND_OVER, Urgency.BOARD}:
+            continue  # rounds appear in order
         ready.append(each)
     return ready
 
 
-def find_obsolete(backlog: Sequence[Unsent], last_calls: LastCalls) -> list[OutgoingMessage]:
+def find_obsolete(backlog: Sequence[Unsent]) -> list[OutgoingMessage]:
     """Return the messages that later events have superseded. ``backlog`` is oldest first."""
     endings = [each for each in backlog if isinstance(each.message.content, RoundOver)]
     newest_endings = {each.room.id: each.message for each in endings}
@@ -143,13 +132,14 @@ def find_obsolete(backlog: Sequence[Unsent], last_calls: LastCalls) -> list[Outg
     def is_obsolete(message: OutgoingMessage, room: Room, open_round: Round | None) -> bool:
         content = message.content
         if isinstance(content, RoundOver):
-            return content.reason == "ended" and message is not newest_endings[room.id]
+            was_seen = content.had_board or room.has_board_of(content.round_id)  # for 0.17.0 rows
+            is_newest = message is newest_endings[room.id]
+            return content.reason == "ended" and not was_seen and not is_newest
         if isinstance(content, BoardUpdate):
             # If a round ends without a round-over message, a board update removes its board.
             return open_round is None and (room.board is None or room.id in newest_endings)
         if content.says_paused is not None:
-            is_overtaken = message.created_ms <= last_calls.get(Category.CONFIRMATION, 0)
-            return is_overtaken and content.says_paused != room.is_paused
+            return content.says_paused != room.is_paused
         if room.is_private and is_score(content) and content.about_round_id not in ended_round_ids:
             return False  # nothing else would show this score
         open_round_id = open_round.id if open_round else None
@@ -159,12 +149,14 @@ def find_obsolete(backlog: Sequence[Unsent], last_calls: LastCalls) -> list[Outg
     return [each.message for each in backlog if is_obsolete(*each)]
 
 
-def is_on_board(content: Message, room: Room, round_: Round) -> bool:
+def is_on_board(content: Message, room: Room, open_round: Round | None) -> bool:
     """Return whether the board shows a message. Guesses under another post need their own reply."""
+    if open_round is None:
+        return False
     if not isinstance(content, GuessResult):
         return isinstance(content, BoardUpdate)
     sees_board = content.channel_post_id in {None, room.channel_post_id}
-    return sees_board and content.is_counted and content.round_id == round_.id
+    return sees_board and content.is_counted and content.round_id == open_round.id
 
 
 def is_score(content: Message) -> bool:

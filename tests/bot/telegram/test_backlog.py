@@ -6,12 +6,21 @@ import pytest
 from redis.asyncio import Redis
 
 from bot.settings import Settings
+from engine.game.messages import GuessResult, SettingsMenu
+from engine.game.model import ChatLocation
+from engine.game.settings import MenuPage, Setting
 from engine.ids import JOB
 from engine.lanes import Lanes
-from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, User
+from engine.service.core.context import Services
+from engine.service.core.directory import register_room
+from engine.service.core.work import unit_of_work
+from engine.service.workers.delivery import MAX_BATCH
+from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, Fault, User
 from testbed.rounds import is_board, list_keys, live_boards, start_round
+from testbed.waiting import wait_until
 from tests.bot.running import wait_until_idle
-from tests.bot.telegram.guessing import hold_messages
+from tests.bot.telegram.guessing import hold_messages, open_menu
+from tests.support.samples import SCORE
 
 pytestmark = pytest.mark.usefixtures("no_chat_limits", "no_deletions", "bot")
 
@@ -38,11 +47,66 @@ async def test_replies_are_merged_within_each_comment_thread(
     posts = [await group.send(AUTO_FORWARD, "News") for _ in range(2)]
     async with hold_messages(telegram, redis):
         for post in posts:
-            comment = await group.send(telegram.user(f"Reader {post.id}"), "/me", reply_to=post)
-            await group.send(telegram.user(f"Reader {post.id}"), "/me", reply_to=comment)
+            for _ in range(2):
+                await group.send(telegram.user(f"Reader {post.id}"), "/me", reply_to=post)
     await wait_until_idle(telegram, redis)
     for post in posts:
         assert group.list_comments(post)[-1].text.count(f"Reader {post.id}") == 2
+
+
+async def test_commands_in_different_reply_chains_share_one_reply(
+    redis: Redis, group: Chat, ben: User
+) -> None:
+    async with hold_messages(group.telegram, redis):
+        for _ in range(5):
+            reply = await group.send(ben, "so?", reply_to=await group.send(ben, "hello"))
+            await group.send(ben, "/top", reply_to=reply)
+    await wait_until_idle(group.telegram, redis)
+    assert len(group.sent) == 1
+
+
+async def test_players_learn_their_code_although_a_later_round_was_stopped_too(
+    bot: Settings, redis: Redis, group: Chat, ana: User
+) -> None:
+    right, _ = await start_round(bot, group, ana)
+    async with hold_messages(group.telegram, redis):
+        for command in ("/endgame", "/newgame", "/endgame", "/newgame", "/endgame"):
+            await group.send(ana, command)
+            await wait_until_idle(group.telegram, redis)
+    await wait_until_idle(group.telegram, redis)
+    _board, own, _newest = group.sent
+    assert right in own.text.replace("\u200e", "")
+
+
+async def test_next_board_does_not_wait_for_rounds_stopped_in_other_topics(
+    telegram: FakeTelegram, bot: Settings, redis: Redis, ana: User
+) -> None:
+    forum = telegram.supergroup("Forum", ana, is_forum=True)
+    await start_round(bot, forum, ana)
+    async with hold_messages(telegram, redis):
+        for number in range(5):
+            topic_id = await forum.open_topic(ana, f"Topic {number}")
+            for command in ("/newgame", "/endgame"):
+                await forum.send(ana, command, topic_id=topic_id)
+        for command in ("/endgame", "/newgame"):
+            await wait_until_idle(telegram, redis)
+            await forum.send(ana, command)
+    await forum.wait_for("The round was stopped", 6)
+    assert [is_board(each.text) for each in forum.sent[:4]] == [True, False, False, True]
+
+
+async def test_menu_edit_behind_a_full_batch_is_retried_after_a_timeout(
+    services: Services, bot: Settings, redis: Redis, group: Chat, ana: User
+) -> None:
+    await start_round(bot, group, ana)
+    menu = await open_menu(group, ana)
+    room = await register_room(services, ChatLocation(group.id))
+    late = GuessResult(SCORE.guess, "late")
+    async with hold_messages(group.telegram, redis), unit_of_work(services) as work:
+        for content in [*[late] * MAX_BATCH, SettingsMenu(MenuPage(Setting.SIZE), menu.id)]:
+            work.send(room, content)
+        group.telegram.faults.append(Fault("editMessageText", group, status=500, drops=True))
+    await wait_until(lambda: any(each.is_edit for each in group.sent), "the menu is edited")
 
 
 async def test_overtaken_messages_do_not_say_that_a_resumed_game_is_paused(

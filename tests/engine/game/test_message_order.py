@@ -6,7 +6,7 @@ from typing import Final
 
 import pytest
 
-from engine.game.message_order import Category, Unsent, choose_next, find_obsolete
+from engine.game.message_order import LastReply, Unsent, choose_next, find_obsolete, is_on_board
 from engine.game.messages import (
     AdminAction,
     BoardUpdate,
@@ -18,6 +18,7 @@ from engine.game.messages import (
     Reason,
     Rejection,
     SettingsMenu,
+    Urgency,
 )
 from engine.game.model import Pause, Room, Round
 from engine.ids import MessageId, RoomId
@@ -25,8 +26,11 @@ from tests.support.samples import OVER, ROOM, ROUND, SCORE
 
 RULES: Final = HelpPage("rules")
 RESUMED: Final = AdminAction("resumed", "Ana")
+WIN: Final = replace(OVER, round_id=ROUND.id)
+"""Unlike ``OVER``, this ends the round that the board of ``ROOM`` shows."""
 STOPPED: Final = replace(OVER, reason="ended", winner=None)
 TOPICS: Final = [replace(ROOM, id=RoomId(f"ROM{number}")) for number in range(6)]
+NO_BOARDS: Final = [replace(topic, board_message_id=None) for topic in TOPICS]
 
 
 class Outbox:
@@ -34,7 +38,7 @@ class Outbox:
 
     def __init__(self, *contents: Message) -> None:
         self.backlog: list[Unsent] = []
-        self._last_calls: dict[Category, int] = {}
+        self._last_reply = LastReply()
         self._now_ms = 0
         self.add(*contents)
 
@@ -44,15 +48,16 @@ class Outbox:
             id_ = MessageId(str(self._now_ms))
             message = OutgoingMessage(id_, room.chat_id, 0, content, created_ms=self._now_ms)
             self.backlog.append(Unsent(message, room, round_))
-        self._remove(find_obsolete(self.backlog, self._last_calls))
+        self._remove(find_obsolete(self.backlog))
 
     def call(self) -> Unsent:
-        first, *others = choose_next(self.backlog, self._last_calls)
+        first, *others = choose_next(self.backlog, self._last_reply)
         self._remove([first.message])
-        if first.category is Category.BOARD:
-            self._remove([each.message for each in others if each.category is Category.BOARD])
-        self._last_calls[first.category] = self._now_ms
-        self._remove(find_obsolete(self.backlog, self._last_calls))
+        if is_on_board(first.message.content, first.room, first.open_round):
+            self._remove([each.message for each in others if each.urgency is Urgency.BOARD])
+        if first.urgency is Urgency.REPLY:
+            self._last_reply = LastReply(self._now_ms + 5, first.is_near_game)
+        self._remove(find_obsolete(self.backlog))
         self._now_ms += 10
         return first
 
@@ -68,7 +73,7 @@ class Outbox:
 
 
 def test_confirmation_goes_first_and_digest_last() -> None:
-    order = [RESUMED, SettingsMenu(), OVER, RULES, Digest(21_000, 0, (), 0)]
+    order = [RESUMED, SettingsMenu(), WIN, RULES, Digest(21_000, 0, (), 0)]
     assert Outbox(*reversed(order)).drain() == order
 
 
@@ -103,6 +108,11 @@ def test_board_follows_the_guess_list_and_the_earlier_rounds() -> None:
     assert Outbox(SCORE, OVER, OVER).drain() == [OVER, OVER, SCORE]
 
 
+def test_board_command_lets_only_one_call_of_later_long_replies_go_first() -> None:
+    request = BoardUpdate(is_new=True)
+    assert Outbox(request, RULES, GuessList()).drain() == [RULES, request, GuessList()]
+
+
 def test_stopped_round_is_dropped_once_a_newer_round_has_ended_in_its_room() -> None:
     expired = replace(STOPPED, reason="expired")
     outbox = Outbox(STOPPED, OVER, STOPPED, expired, STOPPED)
@@ -110,12 +120,28 @@ def test_stopped_round_is_dropped_once_a_newer_round_has_ended_in_its_room() -> 
     assert outbox.drain() == [OVER, expired, STOPPED, OVER]
 
 
-def test_win_does_not_wait_for_rounds_stopped_in_many_topics() -> None:
+@pytest.mark.parametrize("had_board", [True, False], ids=["recorded", "row of 0.17.0"])
+def test_stopped_round_that_had_a_board_is_never_dropped(*, had_board: bool) -> None:
+    seen = replace(STOPPED, had_board=True) if had_board else replace(STOPPED, round_id=ROUND.id)
+    assert Outbox(seen, STOPPED, STOPPED).drain() == [seen, STOPPED]
+
+
+@pytest.mark.parametrize("topics", [TOPICS, NO_BOARDS], ids=["with boards", "without boards"])
+def test_win_does_not_wait_for_rounds_stopped_in_many_topics(topics: list[Room]) -> None:
     outbox = Outbox()
-    for topic in TOPICS:
+    for topic in topics:
         outbox.add(STOPPED, room=topic, round_=None)
-    outbox.add(OVER, round_=None)
-    assert outbox.drain().index(OVER) == 1
+    outbox.add(WIN, round_=None)
+    assert outbox.drain()[0] == WIN
+
+
+def test_next_board_waits_for_one_round_stopped_elsewhere_without_a_board() -> None:
+    outbox = Outbox()
+    for topic in NO_BOARDS:
+        outbox.add(STOPPED, room=topic, round_=None)
+    seen = replace(STOPPED, had_board=True)
+    outbox.add(seen, BoardUpdate(is_new=True), room=replace(ROOM, board_round_id=seen.round_id))
+    assert outbox.drain()[:3] == [STOPPED, seen, BoardUpdate(is_new=True)]
 
 
 def test_scores_and_notices_expire_with_their_round() -> None:
@@ -126,9 +152,8 @@ def test_scores_and_notices_expire_with_their_round() -> None:
     assert outbox.drain() == [OVER, late]
 
 
-def test_overtaken_reply_is_dropped_only_if_it_contradicts_the_pause_state() -> None:
+def test_reply_is_dropped_only_if_it_contradicts_the_pause_state() -> None:
     rejection = Rejection(Reason.PAUSED)
-    assert Outbox(rejection).drain() == [rejection]
     assert Outbox(rejection, RESUMED).drain() == [RESUMED]
     outbox = Outbox()
     outbox.add(rejection, room=replace(TOPICS[0], own_pause=Pause(None, None)))
@@ -143,7 +168,7 @@ def test_nothing_starves_while_members_cause_more_messages_than_there_are_calls(
     for topic in TOPICS[:3]:
         contents = (SCORE, RULES, BoardUpdate(is_new=True), GuessList())
         traffic += [(each, topic, ROUND) for each in contents]
-    for topic in TOPICS[3:]:
+    for topic in NO_BOARDS[3:]:
         traffic += [(OVER, topic, None), (STOPPED, topic, None), (RULES, topic, None)]
     flood = rng.sample(traffic, rng.randint(1, len(traffic)))
     outbox = Outbox()
@@ -155,8 +180,8 @@ def test_nothing_starves_while_members_cause_more_messages_than_there_are_calls(
     for _ in range(10 * 6):  # each cycle serves three boards, a win, a stop and a reply
         for content, room, round_ in rng.choices(flood, k=2):
             outbox.add(content, room=room, round_=round_)
-        if outbox.call().category in {Category.REPLY, Category.REPLY_ELSEWHERE}:
-            board_ids = {it.message.id for it in outbox.backlog if it.category is Category.BOARD}
+        if outbox.call().urgency is Urgency.REPLY:
+            board_ids = {it.message.id for it in outbox.backlog if it.urgency is Urgency.BOARD}
             assert not board_ids & overtaken_ids, "a board waited for a second call of replies"
             overtaken_ids = board_ids
     assert not first_ids & {each.message.id for each in outbox.backlog}

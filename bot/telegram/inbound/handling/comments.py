@@ -4,26 +4,18 @@ Telegram implements comments as a reply thread in the discussion group linked to
 https://core.telegram.org/api/discussion
 """
 
-from dataclasses import replace
 from typing import NoReturn
 
 from telegram import Message
 from telegram.constants import ChatType
 
-from bot.commands import Check, Command, Query
+from bot.commands import Command, Query
 from engine.game.messages import Reason, RejectedError
 from engine.game.request_id import is_typed
 from engine.service.admin import access
 from engine.service.core import directory
 from engine.service.core.context import Services
 from engine.service.core.requests import Request
-
-
-def add_reply_thread(request: Request, command: Command | Query, message: Message) -> Request:
-    """Treat a nested reply as a comment, so that a merged reply to it stays in its thread."""
-    if command.check is Check.GUESS:  # the board shows its score
-        return request
-    return replace(request, channel_post_id=_find_known_post(message, is_discussion_group=True))
 
 
 async def move_game_to_command(

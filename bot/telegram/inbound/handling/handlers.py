@@ -185,7 +185,6 @@ class UpdateProcessor:
             return Outcome.IGNORED
         command = find_command(message.text)
         if command is not None:
-            request = comments.add_reply_thread(request, command, message)
             try:
                 await comments.move_game_to_command(self._services, request, command, message)
             except RejectedError as error:
