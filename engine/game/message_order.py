@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from engine.game.messages import (
+    BOARD_AFTER_LIST,
     NEW_BOARD,
     BoardUpdate,
     DailyFinished,
@@ -30,19 +31,20 @@ class Unsent(NamedTuple):
     open_round: Round | None
 
     @property
-    def urgency(self) -> Urgency:
-        """The urgency that the message type declares, adjusted to what the room shows now."""
+    def effective_urgency(self) -> Urgency:
+        """The urgency that orders the message: the declared one, adjusted to the room state."""
         content = self.message.content
         match content:
-            case BoardUpdate(is_new=True) if self._has_current_board():  # as for /board
+            case BoardUpdate(is_new=True) if self._has_current_board():  # /board
                 return Urgency.REPLY
             case GuessResult() if not is_on_board(content, self.room, self.open_round):
                 return Urgency.REPLY
             case RoundOver(reason="ended") if self.room.board or self.open_round:
                 return Urgency.BOARD  # it removes a board, or the next board waits for it
-            case RoundOver() if not self.room.has_board_of(content.round_id):
-                # Rounds without a board cost no call, so a stream of them could starve the chat.
-                return max(content.urgency, Urgency.BOARD)
+            case RoundOver(reason="cracked" | "expired") if not self.room.has_board_of(
+                content.round_id
+            ):
+                return Urgency.BOARD  # a stream of rounds without boards could starve the chat
         return content.urgency
 
     @property
@@ -72,13 +74,13 @@ class _Rank(NamedTuple):
 
 def _rank(unsent: Unsent, last_reply: LastReply) -> _Rank:
     created_ms = unsent.message.created_ms
-    if unsent.urgency is not Urgency.REPLY:
-        return _Rank(unsent.urgency, created_ms)
-    # Replies wait in one FIFO queue with the boards, so that neither can starve the other.
+    if unsent.effective_urgency is not Urgency.REPLY:
+        return _Rank(unsent.effective_urgency, created_ms)
+    # Replies get the rank of boards and share their FIFO queue, so neither can starve the other.
     if created_ms > last_reply.sent_ms:
         return _Rank(Urgency.BOARD, created_ms)
-    # Each reply that is sent moves the waiting ones to the back of that queue. There, the replies
-    # near a game take turns with those in other topics and threads.
+    # The last call of replies moved all waiting replies to the back of that queue. They now tie,
+    # and the tie alternates between those near a game and those in other topics and threads.
     had_last_turn = unsent.is_near_game == last_reply.was_near_game
     return _Rank(Urgency.BOARD, last_reply.sent_ms, had_last_turn)
 
@@ -104,21 +106,18 @@ def _list_ready(backlog: Sequence[Unsent], last_reply: LastReply) -> list[Unsent
     ready = []
     for each in backlog:
         message, room, _ = each
+        urgency = each.effective_urgency
         if isinstance(message.content, GuessList):
             listing_room_ids.add(room.id)
-        if room.id in listing_room_ids and message.content == BoardUpdate(follows_list=True):
-            continue  # the board for /guesses follows that list
-        is_request = message.content == NEW_BOARD and each.urgency is Urgency.REPLY
-        if (
-            is_request
-            and room.id in long_reply_room_ids
-            and message.created_ms > last_reply.sent_ms
-        ):
-            continue  # /board waits for one call of replies, which could hide the board
-        follows_ending = oldest_endings.get(room.id, each) is not each
-        if follows_ending and each.urgency in {Urgency.ROUND_OVER, Urgency.BOARD}:
-            continue  # rounds appear in order
-        ready.append(each)
+        has_other_ending = oldest_endings.get(room.id, each) is not each
+        waits_for_ending = has_other_ending and urgency in {Urgency.ROUND_OVER, Urgency.BOARD}
+        waits_for_list = room.id in listing_room_ids and message.content == BOARD_AFTER_LIST
+        # /board waits for one call of replies, because a long reply could hide the new board.
+        is_request = message.content == NEW_BOARD and urgency is Urgency.REPLY
+        has_waited = message.created_ms <= last_reply.sent_ms
+        waits_for_reply = is_request and room.id in long_reply_room_ids and not has_waited
+        if not (waits_for_ending or waits_for_list or waits_for_reply):
+            ready.append(each)
     return ready
 
 

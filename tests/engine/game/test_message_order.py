@@ -54,8 +54,10 @@ class Outbox:
         first, *others = choose_next(self.backlog, self._last_reply)
         self._remove([first.message])
         if is_on_board(first.message.content, first.room, first.open_round):
-            self._remove([each.message for each in others if each.urgency is Urgency.BOARD])
-        if first.urgency is Urgency.REPLY:
+            self._remove(
+                [each.message for each in others if each.effective_urgency is Urgency.BOARD]
+            )
+        if first.effective_urgency is Urgency.REPLY:
             self._last_reply = LastReply(self._now_ms + 5, first.is_near_game)
         self._remove(find_obsolete(self.backlog))
         self._now_ms += 10
@@ -180,8 +182,10 @@ def test_nothing_starves_while_members_cause_more_messages_than_there_are_calls(
     for _ in range(10 * 6):  # each cycle serves three boards, a win, a stop and a reply
         for content, room, round_ in rng.choices(flood, k=2):
             outbox.add(content, room=room, round_=round_)
-        if outbox.call().urgency is Urgency.REPLY:
-            board_ids = {it.message.id for it in outbox.backlog if it.urgency is Urgency.BOARD}
+        if outbox.call().effective_urgency is Urgency.REPLY:
+            board_ids = {
+                it.message.id for it in outbox.backlog if it.effective_urgency is Urgency.BOARD
+            }
             assert not board_ids & overtaken_ids, "a board waited for a second call of replies"
             overtaken_ids = board_ids
     assert not first_ids & {each.message.id for each in outbox.backlog}
