@@ -1,17 +1,20 @@
 """Checks that the Mini App responds at its public URL, which also tests the proxy and TLS."""
 
 import asyncio
-import socket
+from contextlib import suppress
 from typing import Final
 
 from bot.telegram.client.api import open_session
 from engine import redis_keys
-from engine.lanes import RedisClient, write_even_if_full
-from engine.retries import log_outage
-from engine.service.core.tasks import cancel_on_stop, repeat
+from engine.lanes import REDIS_ERRORS, RedisClient, write_even_if_full
+from engine.retries import is_set_within, log_outage
+from engine.service.core.tasks import cancel_on_stop
 
 _TIMEOUT_S: Final = 5
-_CHECK_S: Final = 15
+_CHECK_S: Final = 300
+"""That is 8,640 requests per month. A free tunnel may allow only 20,000."""
+_RECHECK_S: Final = 15
+"""The delay after startup, and while a URL that has worked is down."""
 _REMEMBERED_S: Final = 30 * 86_400
 
 
@@ -19,17 +22,21 @@ class PublicUrlMonitor:
     """Requests the public URL periodically.
 
     Some hosts can't reach their own public address, so ``is_up`` stays None until the URL has
-    worked from this host. That fact is stored in Redis, because a proxy may fail during a reboot.
+    worked once. That fact is stored in Redis, because a proxy may fail during a restart.
     """
 
     def __init__(self, redis: RedisClient, public_url: str) -> None:
         self._redis = redis
         self._url = f"{public_url}/"
-        self._key = redis_keys.public_url_seen(socket.gethostname(), public_url)
+        self._key = redis_keys.public_url_seen(public_url)
         self.is_up: bool | None = None
 
     async def run(self, stop: asyncio.Event) -> None:
-        await cancel_on_stop(repeat(self.check_url, _CHECK_S, stop), stop)
+        wait_s = _RECHECK_S
+        while not await is_set_within(stop, wait_s):
+            with suppress(*REDIS_ERRORS, OSError):  # a Redis outage has its own alert
+                await cancel_on_stop(self.check_url(), stop)
+            wait_s = _RECHECK_S if self.is_up is False else _CHECK_S
 
     async def check_url(self) -> None:
         """Request the URL once, and update ``is_up``."""

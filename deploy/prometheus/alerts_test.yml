@@ -15,8 +15,8 @@ tests:
       - {series: 'codemojex_server_writable{job="read-only", server="database"}', values: "0x40"}
       - {series: 'codemojex_longest_wait_seconds{job="read-only", queue="cm"}', values: "0+60x40"}
       - {series: 'codemojex_webhook_up{job="wrong-address", instance="a"}', values: "0x40"}
-      - {series: 'codemojex_webhook_up{job="wrong-address", instance="b"}', values: "0x40"}
-      - {series: 'codemojex_public_url_up{job="dead-proxy"}', values: "1x5 0x35"}
+      - {series: 'codemojex_webhook_up{job="wrong-address", instance="b"}', values: "0x18 1 0x20"}
+      - {series: 'codemojex_public_url_up{job="dead-proxy"}', values: "1x5 0x12 stale 0x20"}
       - {series: 'codemojex_updates_total{job="no-guess-accepted", outcome="postponed"}', values: "0+2x40"}
       - {series: 'codemojex_polling_behind_seconds{job="outgrown"}', values: "0x18 1 61x20"}
       - {series: 'codemojex_polling_behind_seconds{job="read-only"}', values: "0+60x40"}

@@ -36,7 +36,7 @@ class ProcessEvent(StrEnum):
     """Telegram can't deliver updates to the webhook."""
     PUBLIC_URL_UP = auto()
     PUBLIC_URL_DOWN = auto()
-    """The public URL doesn't respond, although it has worked from the host of this process."""
+    """The public URL doesn't respond, although it has worked before."""
     UPDATES = auto()
     """The process polled the update queue."""
     SCORING = auto()
