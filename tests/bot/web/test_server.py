@@ -76,7 +76,8 @@ async def test_largest_legitimate_request_reaches_the_app() -> None:
 
 
 async def test_requests_start_a_few_per_iteration_and_probes_and_trusted_ones_overtake() -> None:
-    paths = [*(f"/{number}" for number in range(60)), "/health/live", "/trusted"]
+    paths = [*(f"/{number}" for number in range(60)), "/metricsx", "/health/x"]
+    paths += ["/health/live", "/trusted"]
     iteration = 0
     start_iterations: dict[str, int] = {}
     may_respond = asyncio.Event()
@@ -101,6 +102,9 @@ async def test_requests_start_a_few_per_iteration_and_probes_and_trusted_ones_ov
             may_respond.set()
     assert start_iterations.pop("/health/live") < start_iterations["/30"]
     assert start_iterations.pop("/trusted") < start_iterations["/30"]
+    assert (
+        min(start_iterations["/metricsx"], start_iterations["/health/x"]) > start_iterations["/30"]
+    )
     assert max(Counter(start_iterations.values()).values()) <= 4
 
 

@@ -1,5 +1,6 @@
 """The Compose file, image, example settings and settings reference match the code."""
 
+import asyncio
 import re
 import shlex
 import subprocess
@@ -10,9 +11,12 @@ from typing import Any, Final
 import pytest
 import yaml
 from dotenv import dotenv_values
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
 
 from bot.runtime.valkey import VALKEY, EmbeddedValkey
 from bot.settings import PREFIX, Settings
+from bot.web.server import serve
 
 pytestmark = pytest.mark.slow
 
@@ -48,6 +52,19 @@ def test_bots_and_workers_start_after_servers_are_healthy_and_migrated() -> None
             "valkey": "service_healthy",
         }
     assert all("healthcheck" in SERVICES[name] for name in ("bot", "worker", "valkey", "postgres"))
+
+
+@pytest.mark.parametrize("failing_path", ["/health/live", "/health/ready", None])
+async def test_health_check_fails_if_either_probe_fails(failing_path: str | None) -> None:
+    async def respond(scope: Scope, receive: Receive, send: Send) -> None:
+        await Response(status_code=503 if scope["path"] == failing_path else 200)(
+            scope, receive, send
+        )
+
+    async with serve("127.0.0.1:0", respond) as port:
+        program = SERVICES["bot"]["healthcheck"]["test"][-1].replace("8080", str(port))
+        check = await asyncio.create_subprocess_exec(sys.executable, "-c", program)
+        assert await check.wait() == (1 if failing_path else 0)
 
 
 def test_only_https_profile_exposes_public_ports() -> None:
