@@ -57,6 +57,7 @@ QUEUED_BOT: Final = Bot(
     "Queued bot", (sys.executable, "-m", "benchmarks.plain.queued_bot"), "aiogram, taskiq_redis"
 )
 PLAIN_BOT: Final = Bot("Plain bot", (sys.executable, "-m", "benchmarks.plain.plain_bot"), "aiogram")
+RATE_LIMITED_BOT: Final = Bot("Rate-limited bot", (*PLAIN_BOT.command, "--rate-limit"), "aiogram")
 
 
 def list_versions() -> list[Bot]:
@@ -134,10 +135,16 @@ class RunningBot:
         finally:
             task.cancel()
 
+    def kill(self) -> None:
+        """Kill the process with SIGKILL, unless that has been done before."""
+        self._process.kill()
+        if self._process.stdin and not self._process.stdin.closed:
+            self._process.communicate()
+
     def kill_and_restart(self) -> None:
         """Kill the process with SIGKILL, and start another on the same data."""
         self._check_alive()
-        self._kill()
+        self.kill()
         self._process = self._start()
 
     async def open_groups(self, count: int) -> list[Group]:
@@ -165,7 +172,7 @@ class RunningBot:
             await asyncio.sleep(duration_s)
 
     async def close(self) -> None:
-        self._kill()  # a graceful shutdown would first send the pending replies
+        self.kill()  # a graceful shutdown would first send the pending replies
         if self._database is not None:
             await self._database.close()
 
@@ -184,10 +191,6 @@ class RunningBot:
     def _check_alive(self) -> None:
         if self._process.poll() is not None:
             raise BotFailedError(self._bot, "crashed", self._log)
-
-    def _kill(self) -> None:
-        self._process.kill()
-        self._process.communicate()
 
     def _count_replies(self) -> int:
         return sum(self.telegram.calls[method, 200] for method in _REPLY_METHODS)

@@ -1,7 +1,21 @@
 """The load and duration of each part of the comparison."""
 
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
+
+
+class Step(NamedTuple):
+    """One point of the flood sweep. Each bot gets ``turns`` turns, in alternation.
+
+    Attributes:
+        rate: Guesses per second in the flooding room. Polling delivers at most 100 updates per
+            ``Plan.flood_round_trip_ms``, plus the time to send them.
+        warm_up_s: Latency is measured after this time, when any load shedding has begun.
+    """
+
+    rate: int
+    turns: int = 3
+    warm_up_s: float = 1.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -12,9 +26,8 @@ class Plan:
         wave_size: The number of groups that act simultaneously while CPU time is measured.
         cpu_warm_up_s: Codemojex deletes a board ten seconds after replacing it, so it takes at
             least that long to reach a steady state.
-        flood_rates: Guesses per second in the flooding room, for each step of the sweep. Polling
-            delivers at most 100 updates per ``flood_round_trip_ms``, plus the time to send them.
-        flood_warm_up_s: Latency is measured after this time, when any load shedding has begun.
+        steps: The flood sweep. An overload needs one long turn, because it takes time to build up.
+        flood_measure_s: How long latency is measured per bot and step, across all turns.
         stall_rate: The flood rate during the database stall.
         stall_s: How long writers are blocked. The default SQLite busy timeout is five seconds.
         after_stall_s: How long latency is measured after the stall.
@@ -25,14 +38,19 @@ class Plan:
     cpu_warm_up_s: float = 12
     cpu_measure_s: float = 20
     quiet_groups: int = 100
-    flood_rates: tuple[int, ...] = (300, 800, 1_500, 2_000, 2_500)
+    steps: tuple[Step, ...] = (
+        Step(0),
+        Step(300),
+        Step(800),
+        Step(1_500, turns=1, warm_up_s=8),
+        Step(2_500, turns=1, warm_up_s=8),
+    )
     flood_round_trip_ms: int = 30
-    flood_warm_up_s: float = 8
+    flood_measure_s: float = 20.4
     stall_rate: int = 500
     stall_s: float = 4.5
     after_stall_s: float = 7.5
-    latency_warm_up_s: float = 3
-    latency_measure_s: float = 9
+    before_stall_s: float = 3
     grace_s: float = 5
 
 
@@ -41,12 +59,11 @@ QUICK_PLAN: Final = Plan(
     cpu_warm_up_s=0,
     cpu_measure_s=0.1,
     quiet_groups=20,
-    flood_rates=(100, 200),
-    flood_warm_up_s=0,
+    steps=(Step(0, turns=1, warm_up_s=0), Step(200, turns=2, warm_up_s=0)),
+    flood_measure_s=1,
     stall_rate=100,
     stall_s=0.5,
     after_stall_s=1,
-    latency_warm_up_s=0,
-    latency_measure_s=1,
+    before_stall_s=0,
     grace_s=0.5,
 )

@@ -8,10 +8,10 @@ from matplotlib.figure import Figure
 
 from benchmarks.comparison.scenarios import FloodResult
 
-_COLORS: Final = ("#0072b2", "#d55e00", "#009e73", "#000000")
+_COLORS: Final = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#000000")
 """From a colorblind-safe palette: https://jfly.uni-koeln.de/color/"""
-_MARKERS: Final = "osDv"
-_LINE_STYLES: Final = ("-", "--", ":", "-.")
+_MARKERS: Final = "osDv^"
+_LINE_STYLES: Final = ("-", "--", ":", "-.", "-")
 
 
 def plot_sweep(sweeps: Mapping[str, Sequence[FloodResult]], title: str, path: Path) -> None:
@@ -23,14 +23,15 @@ def plot_sweep(sweeps: Mapping[str, Sequence[FloodResult]], title: str, path: Pa
         style = {"color": _COLORS[index], "marker": _MARKERS[index], "ls": _LINE_STYLES[index]}
         rates = [each.rate for each in results]
         top.plot(rates, [each.p95.value_s for each in results], label=name, **style)
-        bottom.plot(rates, [each.stored_share for each in results], **style)
+        floods = [each for each in results if each.stored_share is not None]
+        bottom.plot([each.rate for each in floods], [each.stored_share for each in floods], **style)
         for each in results:
             if each.p95.is_lower_bound:
                 top.plot(each.rate, each.p95.value_s, mfc="white", **style)
     top.set(yscale="log", ylabel="Quiet-room p95 latency")
     top.yaxis.set_major_formatter("{x:g} s")
     top.legend(frameon=False, title="Hollow markers are lower bounds", alignment="left")
-    bottom.set(ylim=(0, 1.1), xlabel="Flood rate (guesses/s)", ylabel="Stored 5 s after\nthe flood")
+    bottom.set(ylim=(0, 1.1), xlabel="Flood rate (guesses/s)", ylabel="Share of the\nflood stored")
     bottom.yaxis.set_major_formatter("{x:.0%}")
     for axes in (top, bottom):
         axes.spines[["top", "right"]].set_visible(False)

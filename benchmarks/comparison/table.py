@@ -1,6 +1,7 @@
 """Runs the comparison, prints the table for docs/scaling.md, and plots the flood sweep."""
 
 from collections.abc import Mapping, Sequence
+from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Final
 
@@ -14,13 +15,14 @@ from benchmarks.comparison.bots import (
     CODEMOJEX,
     PLAIN_BOT,
     QUEUED_BOT,
+    RATE_LIMITED_BOT,
     ROUND_TRIP_MS,
     Bot,
     list_versions,
     run_bot,
 )
 from benchmarks.comparison.cpu import Cost, measure_costs
-from benchmarks.comparison.plan import QUICK_PLAN, Plan
+from benchmarks.comparison.plan import QUICK_PLAN, Plan, Step
 from benchmarks.latency import OVERLOADED
 from benchmarks.players import INTERVAL_S
 from bot.errors import ProgramError
@@ -28,21 +30,22 @@ from bot.errors import ProgramError
 _NOTES: Final = """\
 The plain bot (aiogram) serializes and merges the replies in each chat, and batches its writes.
 The queued bot runs the same handlers as taskiq jobs on a Redis stream, with the same Valkey setup.
-Both implement only part of the game. The table compares designs, not libraries.
+The rate-limited bot is the plain bot with a limit of 30 messages/s per chat, and a burst of 100.
+They implement only part of the game. The table compares designs, not libraries.
 Setup: one process per bot, long polling, SQLite, and a Bot API round trip of {round_trip_ms} ms.
 All bots use aiohttp, uvloop and the same GC settings. Telegram's rate limits are not enforced.
 CPU time: updates arrive {plan.wave_size} at a time (heavy load) or one at a time (light load).
 Latency: measured in {plan.quiet_groups} groups that each type a guess every {interval_s} s.
-Flood: one room for {flood_s:g} s. Stored guesses are counted {plan.grace_s:g} s after it ends.
-It has a round trip of {plan.flood_round_trip_ms} ms, and latency is measured after \
-{plan.flood_warm_up_s:g} s.
-If a flood is too fast for polling, Codemojex drops the excess, whereas the other bots fall behind.
+Flood: the bots take turns, with a round trip of {plan.flood_round_trip_ms} ms, and latency is \
+measured for {plan.flood_measure_s:g} s each.
+Stored guesses are counted at most {plan.grace_s:g} s after the flood ends.
+Codemojex drops what polling can't keep up with, and the rate-limited bot all above its limit.
 Stall: writers are blocked for {plan.stall_s:g} s during a flood of {plan.stall_rate} guesses/s.
 Crash: SIGKILL at the worst moment, just after the bot acknowledges {plan.quiet_groups} guesses.
 The bot is restarted immediately, and Valkey keeps running as an external server.
 See docs/scaling.md for the method and its limitations."""
 _RESULTS: Final = Path(__file__).parents[1] / "results"
-_MINUTES_PER_BOT: Final = 4
+_MINUTES_PER_BOT: Final = 4.7
 
 _Cells = dict[str, str]
 """The results of one bot, by row title."""
@@ -55,7 +58,7 @@ def print_comparison(*, is_quick: bool) -> None:
         ProgramError: If a bot fails, or if Codemojex loses a guess or a reply in the crash test.
     """
     plan = QUICK_PLAN if is_quick else Plan()
-    print("Comparing Codemojex with a bot on an ordinary job queue, and a plain bot.")
+    print("Comparing Codemojex with a bot on an ordinary job queue, and plain bots.")
     bots = select_runnable([*list_versions(), QUEUED_BOT, PLAIN_BOT])
     if is_quick:
         print("The quick run takes a minute or two, and is too short for meaningful results.")
@@ -72,6 +75,8 @@ def print_comparison(*, is_quick: bool) -> None:
     for bot in bots:
         print(f"Measuring latency and crash recovery: {bot.name} ...", flush=True)
         columns[bot] |= uvloop.run(_run_scenarios(bot, plan))
+    if PLAIN_BOT in bots:
+        columns[RATE_LIMITED_BOT] = {}  # it differs from the plain bot only during a flood
     _sweep(columns, plan, _RESULTS / ("sweep-quick.png" if is_quick else "sweep.png"))
     _print_table(columns, plan)
     for title in (scenarios.NEVER_STORED, scenarios.NEVER_REPLIED):
@@ -93,24 +98,23 @@ def select_runnable(bots: Sequence[Bot]) -> list[Bot]:
 async def _run_scenarios(bot: Bot, plan: Plan) -> _Cells:
     async with run_bot(bot) as running:
         crash = await running.watch(scenarios.measure_crash(running, plan))
-        quiet = await running.watch(scenarios.measure_quiet(running, plan))
         stall = await running.watch(scenarios.measure_stall(running, plan))
-    cells = quiet | stall | crash
+    cells = stall | crash
     for title, text in cells.items():
         print(f"  {title}: {text}")
     return cells
 
 
 def _sweep(columns: Mapping[Bot, _Cells], plan: Plan, plot_path: Path) -> None:
-    """Add a row per flood rate, and plot them. The bots alternate, because core speed varies."""
+    """Add a row per flood rate, and plot them."""
     from benchmarks.comparison.plot import plot_sweep  # noqa: PLC0415 - tests don't have Matplotlib
 
     sweeps: dict[str, list[scenarios.FloodResult]] = {bot.name: [] for bot in columns}
-    for rate in plan.flood_rates:
-        title = f"Quiet-room p95 latency (share stored), flood of {rate:,} guesses/s"
+    for step in plan.steps:
+        title = f"Quiet-room p95 latency (share stored), flood of {step.rate:,} guesses/s"
         print(f"{title} ...", flush=True)
-        for bot, cells in columns.items():
-            result = uvloop.run(_run_flood(bot, plan, rate))
+        results = uvloop.run(_run_flood(list(columns), plan, step))
+        for (bot, cells), result in zip(columns.items(), results, strict=True):
             cells[title] = str(result or scenarios.INVALID)
             print(f"  {bot.name}: {cells[title]}", flush=True)
             if result is not None:
@@ -120,9 +124,12 @@ def _sweep(columns: Mapping[Bot, _Cells], plan: Plan, plot_path: Path) -> None:
     print(f"The plot is in {plot_path}.")
 
 
-async def _run_flood(bot: Bot, plan: Plan, rate: int) -> scenarios.FloodResult | None:
-    async with run_bot(bot) as running:  # a new bot, because a flood may leave a backlog
-        return await running.watch(scenarios.measure_flood(running, plan, rate))
+async def _run_flood(
+    bots: Sequence[Bot], plan: Plan, step: Step
+) -> list[scenarios.FloodResult | None]:
+    async with AsyncExitStack() as stack:  # new bots, because a flood may leave a backlog
+        running = [await stack.enter_async_context(run_bot(bot)) for bot in bots]
+        return await scenarios.measure_flood(running, plan, step)
 
 
 def _format_cost(cost: Cost) -> str:
@@ -134,13 +141,8 @@ def _format_cost(cost: Cost) -> str:
 def _print_table(columns: Mapping[Bot, _Cells], plan: Plan) -> None:
     table = Table("", *(Column(bot.name, justify="right") for bot in columns), box=box.MARKDOWN)
     for title in columns[CODEMOJEX]:
-        table.add_row(title, *(cells[title] for cells in columns.values()))
+        table.add_row(title, *(cells.get(title, "") for cells in columns.values()))
     Console(width=200).print(table)  # don't truncate results in a narrow terminal
-    flood_s = plan.flood_warm_up_s + plan.latency_measure_s
-    print(
-        _NOTES.format(
-            plan=plan, round_trip_ms=ROUND_TRIP_MS, interval_s=INTERVAL_S, flood_s=flood_s
-        )
-    )
+    print(_NOTES.format(plan=plan, round_trip_ms=ROUND_TRIP_MS, interval_s=INTERVAL_S))
     if any(scenarios.INVALID in cells.values() for cells in columns.values()):
         print(f"Some results are {scenarios.INVALID}: {OVERLOADED}.")

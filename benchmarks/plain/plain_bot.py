@@ -1,15 +1,29 @@
-"""The plain bot, which handles each update in an asyncio task and has no job queue."""
+"""The plain bot, which handles each update in an asyncio task and has no job queue.
+
+With ``--rate-limit``, it drops the messages of a chat that exceeds a fixed rate.
+"""
+
+import sys
+import time
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
 
 import aiosqlite
 import uvloop
 from aiogram import Dispatcher
 from aiogram.filters import Command
-from aiogram.types import CallbackQuery, Message
+from aiogram.types import CallbackQuery, Message, TelegramObject, Update
 
 from benchmarks.plain.client import Client, build_bot
 from benchmarks.plain.game import DATABASE, PlainGame
 from bot.runtime.lifecycle import tune_interpreter
+from bot.telegram.inbound.receiving.rates import TokenBuckets
 
+_MESSAGES_PER_SECOND: Final = 30
+"""The rate limit per chat. It lets 300 people each guess every ten seconds."""
+_BURST: Final = 100
+
+_buckets = TokenBuckets(per_second=_MESSAGES_PER_SECOND, burst=_BURST)
 dispatcher = Dispatcher(disable_fsm=True)  # the FSM middleware would run for every update
 
 
@@ -35,6 +49,15 @@ async def _handle_press(query: CallbackQuery, game: PlainGame) -> None:
         )
 
 
+async def _limit_rate(
+    handle: Callable[..., Awaitable[Any]], update: TelegramObject, data: dict[str, Any]
+) -> None:
+    assert isinstance(update, Update)
+    now_ms = time.monotonic_ns() // 1_000_000
+    if update.message is None or _buckets.try_spend(update.message.chat.id, now_ms):
+        await handle(update, data)
+
+
 async def _main() -> None:
     bot = build_bot()
     async with aiosqlite.connect(DATABASE) as database:
@@ -44,5 +67,7 @@ async def _main() -> None:
 
 
 if __name__ == "__main__":
+    if "--rate-limit" in sys.argv:
+        dispatcher.update.outer_middleware(_limit_rate)
     tune_interpreter()
     uvloop.run(_main())

@@ -1,19 +1,28 @@
 """Tests for the benchmark harness and its baselines. ``make smoke`` runs the full comparison."""
 
 import asyncio
+import math
 import sys
 import time
+from dataclasses import replace
 
 import pytest
 
 from benchmarks.comparison import scenarios
-from benchmarks.comparison.bots import PLAIN_BOT, QUEUED_BOT, Bot, BotFailedError, run_bot
+from benchmarks.comparison.bots import (
+    PLAIN_BOT,
+    QUEUED_BOT,
+    RATE_LIMITED_BOT,
+    Bot,
+    BotFailedError,
+    run_bot,
+)
 from benchmarks.comparison.cpu import measure_costs
-from benchmarks.comparison.plan import QUICK_PLAN
+from benchmarks.comparison.plan import QUICK_PLAN, Step
 from benchmarks.comparison.table import select_runnable
 from benchmarks.latency import Request, compute_percentile
 from testbed.rounds import live_boards
-from testbed.waiting import wait_until
+from testbed.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -85,7 +94,20 @@ async def test_overloaded_or_slow_generator_invalidates_results(
 ) -> None:
     monkeypatch.setattr(f"benchmarks.{limit}", value)
     async with run_bot(PLAIN_BOT) as bot:
-        assert await bot.watch(scenarios.measure_flood(bot, QUICK_PLAN, rate=100)) is None
+        assert await scenarios.measure_flood([bot], QUICK_PLAN, Step(100, 1, 0)) == [None]
+
+
+async def test_only_the_rate_limited_bot_drops_a_flood_on_an_idle_machine(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("benchmarks.comparison.scenarios._MIN_RATE_SHARE", 0)
+    monkeypatch.setattr("benchmarks.latency._MAX_MEAN_LAG_S", math.inf)
+    monkeypatch.setattr("benchmarks.latency._MAX_CPU_SHARE", math.inf)
+    plan = replace(QUICK_PLAN, grace_s=TIMEOUT_S)
+    async with run_bot(PLAIN_BOT) as plain, run_bot(RATE_LIMITED_BOT) as limited:
+        results = await scenarios.measure_flood([plain, limited], plan, Step(600, 2, 0))
+    plain_share, limited_share = [result.stored_share or 0 for result in results if result]
+    assert 0 < limited_share < plain_share
 
 
 @pytest.mark.parametrize(("missing", "text"), [(5, "0.25 s"), (6, "over ")])
