@@ -131,14 +131,16 @@ def find_obsolete(backlog: Sequence[Unsent]) -> list[OutgoingMessage]:
     def is_obsolete(message: OutgoingMessage, room: Room, open_round: Round | None) -> bool:
         content = message.content
         if isinstance(content, RoundOver):
-            was_seen = content.had_board or room.has_board_of(content.round_id)  # for 0.17.0 rows
+            # ``had_board`` misses a board that was being sent, and is missing in 0.17.0 rows.
+            was_seen = content.had_board or room.has_board_of(content.round_id)
             is_newest = message is newest_endings[room.id]
             return content.reason == "ended" and not was_seen and not is_newest
         if isinstance(content, BoardUpdate):
             # If a round ends without a round-over message, a board update removes its board.
             return open_round is None and (room.board is None or room.id in newest_endings)
         if content.says_paused is not None:
-            return content.says_paused != room.is_paused
+            # Not ``is_paused``, because /resume reopens an unreachable chat only after replying.
+            return content.says_paused != (room.paused_by_chat or room.paused_by_operator)
         if room.is_private and is_score(content) and content.about_round_id not in ended_round_ids:
             return False  # nothing else would show this score
         open_round_id = open_round.id if open_round else None

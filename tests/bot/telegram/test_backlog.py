@@ -11,6 +11,7 @@ from engine.game.model import ChatLocation
 from engine.game.settings import MenuPage, Setting
 from engine.ids import JOB
 from engine.lanes import Lanes
+from engine.service.core.chats import close_chat
 from engine.service.core.context import Services
 from engine.service.core.directory import register_room
 from engine.service.core.work import unit_of_work
@@ -122,6 +123,17 @@ async def test_overtaken_messages_do_not_say_that_a_resumed_game_is_paused(
     assert confirmations.text.endswith("resumed the game.")
     assert "was stopped" in stopped.text
     assert "paused" not in stopped.text
+
+
+async def test_resume_is_confirmed_in_a_chat_that_was_unreachable(
+    services: Services, redis: Redis, group: Chat, ana: User
+) -> None:
+    for command in ("/newgame", "/pause"):
+        await group.send(ana, command)
+        await wait_until_idle(group.telegram, redis)
+    await close_chat(services, group.id)
+    await group.send(ana, "/resume")
+    await group.wait_for("resumed the game")
 
 
 async def test_alternating_rules_and_board_reposts_the_board_silently(
