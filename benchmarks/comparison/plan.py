@@ -11,11 +11,13 @@ class Step(NamedTuple):
         rate: Guesses per second in the flooding room. Polling delivers at most 100 updates per
             ``Plan.flood_round_trip_ms``, plus the time to send them.
         warm_up_s: Latency is measured after this time, when any load shedding has begun.
+        measure_s: How long latency is measured per turn. Three turns yield about 200 guesses.
     """
 
     rate: int
     turns: int = 3
-    warm_up_s: float = 1.5
+    warm_up_s: float = 1
+    measure_s: float = 6.8
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +29,6 @@ class Plan:
         cpu_warm_up_s: Codemojex deletes a board ten seconds after replacing it, so it takes at
             least that long to reach a steady state.
         steps: The flood sweep. An overload needs one long turn, because it takes time to build up.
-        flood_measure_s: How long latency is measured per bot and step, across all turns.
         stall_rate: The flood rate during the database stall.
         stall_s: How long writers are blocked. The default SQLite busy timeout is five seconds.
         after_stall_s: How long latency is measured after the stall.
@@ -42,11 +43,10 @@ class Plan:
         Step(0),
         Step(300),
         Step(800),
-        Step(1_500, turns=1, warm_up_s=8),
-        Step(2_500, turns=1, warm_up_s=8),
+        Step(1_500, turns=1, warm_up_s=8, measure_s=20.4),
+        Step(2_500, turns=1, warm_up_s=8, measure_s=9),
     )
     flood_round_trip_ms: int = 30
-    flood_measure_s: float = 20.4
     stall_rate: int = 500
     stall_s: float = 4.5
     after_stall_s: float = 7.5
@@ -59,8 +59,10 @@ QUICK_PLAN: Final = Plan(
     cpu_warm_up_s=0,
     cpu_measure_s=0.1,
     quiet_groups=20,
-    steps=(Step(0, turns=1, warm_up_s=0), Step(200, turns=2, warm_up_s=0)),
-    flood_measure_s=1,
+    steps=(
+        Step(0, turns=1, warm_up_s=0, measure_s=1),
+        Step(200, turns=2, warm_up_s=0, measure_s=0.5),
+    ),
     stall_rate=100,
     stall_s=0.5,
     after_stall_s=1,

@@ -119,13 +119,12 @@ async def measure_flood(
 
     The bots take turns, so that changes in core speed affect them alike.
     """
-    measure_s = plan.flood_measure_s / step.turns
 
     async def take_turn(subject: _Subject, settle_s: float) -> None:
         subject.bot.telegram.round_trip_ms = plan.flood_round_trip_ms
         await asyncio.gather(
-            subject.flood(step.rate, step.warm_up_s + measure_s),
-            subject.guess_quietly(step.warm_up_s, measure_s),
+            subject.flood(step.rate, step.warm_up_s + step.measure_s),
+            subject.guess_quietly(step.warm_up_s, step.measure_s),
         )
         await subject.settle(settle_s)
 

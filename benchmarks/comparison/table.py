@@ -36,8 +36,7 @@ Setup: one process per bot, long polling, SQLite, and a Bot API round trip of {r
 All bots use aiohttp, uvloop and the same GC settings. Telegram's rate limits are not enforced.
 CPU time: updates arrive {plan.wave_size} at a time (heavy load) or one at a time (light load).
 Latency: measured in {plan.quiet_groups} groups that each type a guess every {interval_s} s.
-Flood: the bots take turns, with a round trip of {plan.flood_round_trip_ms} ms, and latency is \
-measured for {plan.flood_measure_s:g} s each.
+Flood: the bots take turns, with a round trip of {plan.flood_round_trip_ms} ms.
 Stored guesses are counted at most {plan.grace_s:g} s after the flood ends.
 Codemojex drops what polling can't keep up with, and the rate-limited bot all above its limit.
 Stall: writers are blocked for {plan.stall_s:g} s during a flood of {plan.stall_rate} guesses/s.

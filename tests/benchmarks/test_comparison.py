@@ -94,7 +94,8 @@ async def test_overloaded_or_slow_generator_invalidates_results(
 ) -> None:
     monkeypatch.setattr(f"benchmarks.{limit}", value)
     async with run_bot(PLAIN_BOT) as bot:
-        assert await scenarios.measure_flood([bot], QUICK_PLAN, Step(100, 1, 0)) == [None]
+        step = Step(100, turns=1, warm_up_s=0, measure_s=1)
+        assert await scenarios.measure_flood([bot], QUICK_PLAN, step) == [None]
 
 
 async def test_only_the_rate_limited_bot_drops_a_flood_on_an_idle_machine(
@@ -105,7 +106,8 @@ async def test_only_the_rate_limited_bot_drops_a_flood_on_an_idle_machine(
     monkeypatch.setattr("benchmarks.latency._MAX_CPU_SHARE", math.inf)
     plan = replace(QUICK_PLAN, grace_s=TIMEOUT_S)
     async with run_bot(PLAIN_BOT) as plain, run_bot(RATE_LIMITED_BOT) as limited:
-        results = await scenarios.measure_flood([plain, limited], plan, Step(600, 2, 0))
+        step = Step(600, turns=2, warm_up_s=0, measure_s=0.5)
+        results = await scenarios.measure_flood([plain, limited], plan, step)
     plain_share, limited_share = [result.stored_share or 0 for result in results if result]
     assert 0 < limited_share < plain_share
 
