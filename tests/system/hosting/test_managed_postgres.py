@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Iterator
 from urllib.parse import quote
 
+import psutil
 import pytest
 from pydantic import SecretStr
 from sqlalchemy import make_url, text
@@ -17,6 +18,7 @@ from testbed.fake_telegram import Chat, User
 from testbed.rounds import start_round
 from testbed.servers.hosting import Certificate, run_pgbouncer
 from testbed.servers.postgres import PostgresServer
+from testbed.waiting import wait_until
 from tests.bot.running import RunBot
 from tests.support.bugs import capture_logs
 from tests.support.databases import on_postgres
@@ -36,8 +38,18 @@ def pooler(postgres: PostgresServer, certificate: Certificate) -> Iterator[str]:
 
 
 async def start(url: str) -> None:
-    async with open_database(load_settings(), url, is_migrating=True):
-        pass
+    earlier = list_sockets()
+    try:
+        async with open_database(load_settings(), url, is_migrating=True):
+            pass
+    finally:
+        # After a rejected login, asyncpg doesn't wait for the TLS shutdown, and uvloop fails if
+        # the loop is closed during it.
+        await wait_until(lambda: list_sockets() <= earlier, "the connections are closed")
+
+
+def list_sockets() -> set[int]:
+    return {connection.fd for connection in psutil.Process().net_connections("tcp")}
 
 
 @pytest.mark.parametrize(
