@@ -28,12 +28,15 @@ async def test_writer_waiting_for_another_process_does_not_block_the_event_loop(
 
 
 async def test_cancelled_writer_leaves_no_lock(migrated_database_url: str) -> None:
-    database = Database(migrated_database_url)
-    writer = asyncio.create_task(_write(database))
-    await asyncio.sleep(0)
-    await asyncio.sleep(0)
-    writer.cancel()
+    ours = Database(migrated_database_url)
+    theirs = Database(migrated_database_url)
+    async with theirs.transaction():
+        writer = asyncio.create_task(_write(ours))
+        await asyncio.sleep(0)  # the writer now waits for the lock in a thread
+        writer.cancel()
     with pytest.raises(asyncio.CancelledError):
         await writer
-    await _write(database)
-    await database.close()
+    await _write(theirs)
+    await _write(ours)
+    await ours.close()
+    await theirs.close()
