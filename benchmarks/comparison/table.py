@@ -38,7 +38,7 @@ CPU time: updates arrive {plan.wave_size} at a time (heavy load) or one at a tim
 Latency: measured in {plan.quiet_groups} groups that each type a guess every {interval_s} s.
 Flood: the bots take turns, with a round trip of {plan.flood_round_trip_ms} ms.
 Stored guesses are counted at most {plan.grace_s:g} s after the flood ends.
-Codemojex drops what polling can't keep up with, and the rate-limited bot all above its limit.
+Codemojex sheds load when polling falls behind. The rate-limited bot drops messages over its limit.
 Stall: writers are blocked for {plan.stall_s:g} s during a flood of {plan.stall_rate} guesses/s.
 Crash: SIGKILL at the worst moment, just after the bot acknowledges {plan.quiet_groups} guesses.
 The bot is restarted immediately, and Valkey keeps running as an external server.
@@ -57,7 +57,7 @@ def print_comparison(*, is_quick: bool) -> None:
         ProgramError: If a bot fails, or if Codemojex loses a guess or a reply in the crash test.
     """
     plan = QUICK_PLAN if is_quick else Plan()
-    print("Comparing Codemojex with a bot on an ordinary job queue, and plain bots.")
+    print("Comparing Codemojex with a queued bot, a plain bot and a rate-limited bot.")
     bots = select_runnable([*list_versions(), QUEUED_BOT, PLAIN_BOT])
     if is_quick:
         print("The quick run takes a minute or two, and is too short for meaningful results.")
