@@ -40,11 +40,11 @@ class Unsent(NamedTuple):
             case GuessResult() if not is_on_board(content, self.room, self.open_round):
                 return Urgency.REPLY
             case RoundOver(reason="ended") if self.room.board or self.open_round:
-                return Urgency.BOARD  # it removes a board, or the next board waits for it
+                return Urgency.BOARD  # promoted: it removes a board, or the next one waits for it
             case RoundOver(reason="cracked" | "expired") if not self.room.has_board_of(
                 content.round_id
             ):
-                return Urgency.BOARD  # a stream of rounds without boards could starve the chat
+                return Urgency.BOARD  # demoted: a stream of unseen rounds could starve the chat
         return content.urgency
 
     @property
@@ -109,7 +109,7 @@ def _list_ready(backlog: Sequence[Unsent], last_reply: LastReply) -> list[Unsent
         urgency = each.effective_urgency
         if isinstance(message.content, GuessList):
             listing_room_ids.add(room.id)
-        has_other_ending = oldest_endings.get(room.id, each) is not each
+        has_other_ending = room.id in oldest_endings and oldest_endings[room.id] is not each
         waits_for_ending = has_other_ending and urgency in {Urgency.ROUND_OVER, Urgency.BOARD}
         waits_for_list = room.id in listing_room_ids and message.content == BOARD_AFTER_LIST
         # /board waits for one call of replies, because a long reply could hide the new board.
