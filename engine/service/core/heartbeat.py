@@ -226,6 +226,7 @@ class Processes:
 
     count: int = 0
     roles: Counter[str] = field(default_factory=Counter)
+    has_running_bot: bool = False
     events: set[str] = field(default_factory=set)
     scored: Counter[str] = field(default_factory=Counter)
     scoring_latency: LatencyByLoad = field(default_factory=LatencyByLoad)
@@ -249,7 +250,9 @@ class Processes:
         self.reply_latency.add(record.reply_latency)
         if record.roles and record.pending_at_telegram is not None:
             self.pending_at_telegram = record.pending_at_telegram
-        if record.roles and now_ms - record.written_ms < 3 * BEAT_S * 1_000:  # it hasn't crashed
+        has_crashed = now_ms - record.written_ms >= 3 * BEAT_S * 1_000
+        if "bot" in record.roles and not has_crashed:
+            self.has_running_bot = True
             self.polling_behind_ms = max(self.polling_behind_ms, record.polling_behind_ms)
         if record.roles and record.webhook_rejection is not None:
             self.webhook_rejection = record.webhook_rejection
