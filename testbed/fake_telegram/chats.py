@@ -162,10 +162,11 @@ class Message:
 
 @dataclass(frozen=True, slots=True)
 class SentText:
-    """The text of a message that the bot sent or edited."""
+    """The text and button labels of a message at the time when the bot sent or edited it."""
 
     message: Message
     text: str
+    labels: list[str]
     sent_ms: int
     is_edit: bool
 

@@ -121,7 +121,7 @@ def _describe_chat(chat: Chat) -> list[str]:
     seen: set[str] = set()
     for sent in chat.sent:
         seen.update(_split_lines(sent.text.replace("👑", " ")))  # the crown may be an edit late
-        seen.update(sent.message.labels)
+        seen.update(sent.labels)
     shown: Counter[str] = Counter()
     for message in chat.messages.values():
         if message.sender is chat.telegram.bot and not message.is_deleted:
