@@ -227,6 +227,7 @@ class Processes:
     count: int = 0
     roles: Counter[str] = field(default_factory=Counter)
     has_running_bot: bool = False
+    """Whether a bot process has a current heartbeat. ``roles`` may still count a crashed one."""
     events: set[str] = field(default_factory=set)
     scored: Counter[str] = field(default_factory=Counter)
     scoring_latency: LatencyByLoad = field(default_factory=LatencyByLoad)
