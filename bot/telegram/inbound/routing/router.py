@@ -4,8 +4,8 @@ Each update takes one of three paths:
 
 - Valid typed guesses take a fast path directly into the guess queue.
 - Ordinary conversation ("chatter") is not queued. Only its message IDs are recorded.
-- Everything else, including button presses, commands and invalid guesses, goes into the update
-  queue for ``UpdateWorker``.
+- Everything else goes into the update queue for ``UpdateWorker``: button presses, commands, and
+  as many rejected guesses as the chat's allowance covers.
 
 If a chat has reached its queue limit, its new updates are dropped and the chat is notified.
 """
@@ -25,7 +25,6 @@ from bot.telegram.inbound.routing.typed_guesses import TypedGuesses
 from bot.telegram.inbound.routing.update_queue import UpdateQueue
 from engine.service.core import errors
 from engine.service.core.context import Outcome, Services
-from engine.service.core.updates import CHAT_CAP, REJECTED_GUESSES_CAP
 from engine.service.play.intake import GuessIntake
 from engine.service.play.validation import Route
 
@@ -78,10 +77,13 @@ class Router:
         self._services.metrics.updates.labels("failed").inc()
 
     async def _enqueue(self, envelopes: Sequence[Envelope]) -> None:
-        remaining = await self._typed_guesses.enqueue_valid(envelopes)
-        self.record_chatter(remaining[Route.CHATTER])
-        await self._queue.enqueue(remaining[Route.UPDATE_QUEUE], CHAT_CAP)
-        await self._queue.enqueue(remaining[Route.UPDATE_QUEUE_LOW_CAP], REJECTED_GUESSES_CAP)
+        routes = await self._typed_guesses.enqueue_valid(envelopes)
+        self.record_chatter([each for each in envelopes if routes[each] is Route.CHATTER])
+        rejected_guesses = {each for each in envelopes if routes[each] is Route.REJECTED}
+        for_handlers = [
+            each for each in envelopes if routes[each] in {Route.UPDATE_QUEUE, Route.REJECTED}
+        ]
+        await self._queue.enqueue(for_handlers, rejected_guesses)
 
     def record_chatter(self, envelopes: Sequence[Envelope]) -> None:
         """Record message IDs in the background, to track how far the board has scrolled up."""

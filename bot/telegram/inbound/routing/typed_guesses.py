@@ -33,17 +33,17 @@ class TypedGuesses:
         self._former_tg_chat_ids = TTLCache[int, int](10_000, ttl=60)
         """Maps new supergroup IDs to the old chat IDs, which rooms use until they are migrated."""
 
-    async def enqueue_valid(self, envelopes: Sequence[Envelope]) -> dict[Route, list[Envelope]]:
-        """Enqueue the valid guesses, and return the remaining updates grouped by ``Route``."""
+    async def enqueue_valid(self, envelopes: Sequence[Envelope]) -> dict[Envelope, Route]:
+        """Enqueue the valid guesses, and return the route of every update, in input order."""
         self._remember_former_chats(envelopes)
-        results = await self._try_submitting([each for each in envelopes if each.may_be_guess])
-        by_route: dict[Route, list[Envelope]] = {route: [] for route in Route}
-        for envelope in envelopes:
-            default = Route.CHATTER if envelope.kind is UpdateKind.CHATTER else Route.UPDATE_QUEUE
-            by_route[results.get(envelope, default)].append(envelope)
-        enqueued = by_route.pop(Route.GUESS_QUEUE)
-        self._metrics.updates.labels(Outcome.ACCEPTED).inc(len(enqueued))
-        return by_route
+        routes = {
+            each: Route.CHATTER if each.kind is UpdateKind.CHATTER else Route.UPDATE_QUEUE
+            for each in envelopes
+        }
+        routes |= await self._try_submitting([each for each in envelopes if each.may_be_guess])
+        accepted_count = list(routes.values()).count(Route.GUESS_QUEUE)
+        self._metrics.updates.labels(Outcome.ACCEPTED).inc(accepted_count)
+        return routes
 
     async def _try_submitting(self, typed: Sequence[Envelope]) -> dict[Envelope, Route]:
         """Enqueue the valid guesses. On an error or timeout, send all to the update queue."""
@@ -72,15 +72,15 @@ class TypedGuesses:
     async def _retry_in_former_chats(
         self, texts: Mapping[Envelope, TypedText], results: Mapping[Envelope, Route]
     ) -> dict[Envelope, Route]:
-        """Retry ignored messages from newly migrated supergroups under their old chat IDs.
+        """Retry unaccepted guesses from newly migrated supergroups under their old chat IDs.
 
         A room keeps the old chat ID until the migration update is processed. In that short window,
-        guesses match no room under the new ID and are misclassified as ordinary conversation.
+        guesses match no room under the new ID, so they are rejected or taken for conversation.
         """
         moved = {}
         for envelope, text in texts.items():
             former_tg_chat_id = self._former_tg_chat_ids.get(envelope.tg_chat_id)
-            if former_tg_chat_id and results[envelope] is Route.CHATTER:
+            if former_tg_chat_id and results[envelope] in {Route.CHATTER, Route.REJECTED}:
                 request = replace(text.request, location=ChatLocation(former_tg_chat_id))
                 moved[envelope] = text._replace(request=request)
         return await self._submit_texts(moved)

@@ -3,12 +3,14 @@
 import asyncio
 import json
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import replace
 from itertools import count
+from typing import Final
 
 from cachetools import TTLCache
 
+from bot.quotas import Quota
 from bot.telegram.client.admins import ChatAdmins
 from bot.telegram.inbound.parsing.envelopes import Envelope, UpdateKind
 from bot.telegram.inbound.routing.rejections import RejectedUpdates
@@ -16,6 +18,15 @@ from engine.lanes import NO_CAP, Submission
 from engine.service.core import updates
 from engine.service.core.context import Services
 from engine.service.core.metrics import ExceededLimit
+
+REJECTED_GUESSES_BURST: Final = 300
+"""Covers the guesses that arrive while a /resume is still queued, which the handler will accept."""
+_REJECTED_GUESSES: Final = f"2 per second burst {REJECTED_GUESSES_BURST}"
+"""The allowance of rejected guesses per chat that reach a handler and get a reply.
+
+A reply costs several times as much CPU time as scoring, so without this limit a pause would make a
+flood more expensive.
+"""
 
 
 class UpdateQueue:
@@ -25,11 +36,17 @@ class UpdateQueue:
         self._queues = services.updates
         self._admins = admins
         self._rejected = RejectedUpdates(services)
+        self._allowance = Quota(_REJECTED_GUESSES, services.metrics, ExceededLimit.REJECTED_GUESSES)
         self._reserve_used = TTLCache[tuple[int, int], Iterator[int]](10_000, ttl=60)
         """Counts the admin commands sent to a full group, by chat and sender."""
 
-    async def enqueue(self, envelopes: Sequence[Envelope], chat_cap: int) -> None:
-        """Enqueue updates, dropping any whose chat or sender has reached its queue limit."""
+    async def enqueue(
+        self, envelopes: Sequence[Envelope], rejected_guesses: Container[Envelope]
+    ) -> None:
+        """Enqueue updates in order, dropping any whose chat or sender has reached its queue limit.
+
+        ``rejected_guesses`` are also dropped, without a notice, beyond the chat's allowance.
+        """
         if not envelopes:
             return
         memberships = [each for each in envelopes if each.kind is UpdateKind.MEMBERSHIP]
@@ -37,10 +54,16 @@ class UpdateQueue:
 
         urgent = await self._find_urgent(envelopes)
         rejected = await self._enqueue_urgent(urgent)
+        for command in urgent:  # it may resume the game, which makes the rejected guesses valid
+            self._allowance.reset(command.tg_chat_id)
 
         prioritized = {*memberships, *urgent}
-        others = [each for each in envelopes if each not in prioritized]
-        stored = await self._queues.enqueue_many(map(build_job, others), cap=chat_cap)
+        others = []
+        for each in envelopes:
+            is_excess = each in rejected_guesses and not self._allowance.try_spend(each.tg_chat_id)
+            if each not in prioritized and not is_excess:
+                others.append(each)
+        stored = await self._queues.enqueue_many(map(build_job, others))
         rejected += [each for each in others if each.job_id not in stored]
         self._rejected.report(rejected, ExceededLimit.INBOX_FULL)
 

@@ -27,8 +27,7 @@ async def playing(services: Services, group: Chat) -> Room:
 @pytest.fixture
 def chat_cap(monkeypatch: pytest.MonkeyPatch) -> int:
     """Lower the cap on queued updates per chat. Request this fixture before ``services``."""
-    for module in ("engine.service.core.updates", "bot.telegram.inbound.routing.router"):
-        monkeypatch.setattr(f"{module}.CHAT_CAP", 300)
+    monkeypatch.setattr("engine.service.core.updates.CHAT_CAP", 300)
     return 300
 
 

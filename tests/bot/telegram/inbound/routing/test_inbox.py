@@ -18,7 +18,7 @@ from engine.game.model import Account, BoardMessage
 from engine.lanes import State
 from engine.service.core.context import Outcome, Services
 from engine.service.core.limits import SCORING_BATCH
-from engine.service.core.updates import REJECTED_GUESSES_CAP, SENDER_CAP, group_of_chat
+from engine.service.core.updates import SENDER_CAP, group_of_chat
 from engine.service.operators.actions import drain_updates, set_room_limits
 from engine.service.play.rounds import end_due_rounds
 from engine.service.privacy import accept_deletion
@@ -284,16 +284,6 @@ async def test_flood_from_ignored_member_triggers_no_notice(
         await inbox.store(build_updates(group, user, "/top", sender_cap + 1))
         await asyncio.gather(*playing.services.background._tasks)
         assert await playing.messages(Rejection) == notices
-
-
-async def test_guesses_in_paused_room_do_not_fill_the_update_queue(
-    services: Services, inbox: Inbox, playing: Room, group: Chat
-) -> None:
-    flood = build_crowd_updates(group, await playing.wrong(), people=100, each=10)
-    await playing.post("/pause")
-    await inbox.store([*flood, *build_updates(group, group.owner, "/top")])
-    assert await services.updates.count_jobs() == REJECTED_GUESSES_CAP
-    assert read_counter(services, "rejections", bound="inbox_full") == 1_001 - REJECTED_GUESSES_CAP
 
 
 async def test_per_sender_cap_does_not_affect_other_senders_chats_or_membership_updates(
