@@ -46,10 +46,16 @@ class LocalBot:
 
     def read_memory_mb(self) -> int:
         """Return the total resident memory of the bot and worker processes."""
+        return sum(process.memory_info().rss for process in self._list_running()) // 1_000_000
+
+    def read_cpu_s(self) -> float:
+        """Return the total CPU time of the bot and worker processes."""
+        times = [process.cpu_times() for process in self._list_running()]
+        return sum(each.user + each.system for each in times)
+
+    def _list_running(self) -> list[psutil.Process]:
         processes = list(self.installation.processes.values())
-        running = [process for process in processes if process.poll() is None]
-        resident_bytes = sum(psutil.Process(process.pid).memory_info().rss for process in running)
-        return resident_bytes // 1_000_000
+        return [psutil.Process(process.pid) for process in processes if process.poll() is None]
 
     def describe_exits(self) -> list[str]:
         """Name each bot or worker process that has exited, and its log."""
