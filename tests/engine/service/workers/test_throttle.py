@@ -3,7 +3,6 @@
 import pytest
 
 from engine.game.operations import RoomFilter
-from engine.service.core import limits
 from engine.service.core.context import Services
 from engine.service.operators import backlogs
 from engine.service.operators.actions import set_plan, set_room_limits
@@ -18,7 +17,7 @@ from tests.support.services import age_jobs, claim, open_room, queue_updates, re
 @pytest.fixture
 def long_interval(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make the interval outlast the test, so that only ``age_jobs`` ends it."""
-    monkeypatch.setattr(limits, "_THROTTLE_MS", 600_000)
+    monkeypatch.setattr("engine.service.workers.scoring._THROTTLE_MS", 600_000)
 
 
 @pytest.mark.usefixtures("long_interval")
