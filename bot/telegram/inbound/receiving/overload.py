@@ -20,7 +20,7 @@ class OverloadDetector:
     messages are fresh, or are being fetched ``_CATCH_UP_SPEED`` times as fast as they were sent.
 
     It ends after ``_RECOVERY_MS`` without two full polls in a row. A single full poll doesn't
-    prolong it, because a busy bot that keeps up has those too.
+    prolong it, because a loaded bot that keeps up has those too.
 
     Attributes:
         behind_ms: For how long every poll has been full. This is an upper bound on the delay at
