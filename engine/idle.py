@@ -17,17 +17,17 @@ async def wait_until_idle(
     max_wait_ms: float,
     *,
     after: Collection[asyncio.Task[None]] = (),
-    unless: Callable[[], bool] = lambda: False,
+    until: Callable[[], bool] = lambda: False,
 ) -> None:
     """Return once the process has used almost no CPU time for 2 ms, or after ``max_wait_ms``.
 
     Args:
         max_wait_ms: The limit that keeps the caller from starving.
         after: Tasks that keep the process from counting as idle, even while they wait for I/O.
-        unless: Ends the wait as soon as it returns True.
+        until: Ends the wait as soon as it returns True.
     """
     deadline_s = time.monotonic() + max_wait_ms / 1000
-    while time.monotonic() < deadline_s and not unless():
+    while time.monotonic() < deadline_s and not until():
         cpu_before_s = time.process_time()
         await asyncio.sleep(_STEP_S)
         used_s = time.process_time() - cpu_before_s
