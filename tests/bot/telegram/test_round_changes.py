@@ -235,8 +235,9 @@ async def test_delayed_round_over_message_is_posted_in_its_original_thread(
     redis: Redis, group: Chat, ana: User, *, is_in_comments: bool
 ) -> None:
     post, next_post = [await group.send(AUTO_FORWARD, "News") for _ in range(2)]
+    await group.send(ana, "/newgame", reply_to=post if is_in_comments else None)
+    await group.wait_for("Round 1")
     async with hold_messages(group.telegram, redis):
-        await group.send(ana, "/newgame", reply_to=post if is_in_comments else None)
         await group.send(ana, "/endgame")
         await group.send(ana, "/newgame", reply_to=next_post)
     stopped = await group.wait_for("The round was stopped")

@@ -117,15 +117,24 @@ def test_board_command_lets_only_one_call_of_later_long_replies_go_first() -> No
 
 def test_stopped_round_is_dropped_once_a_newer_round_has_ended_in_its_room() -> None:
     expired = replace(STOPPED, reason="expired")
-    outbox = Outbox(STOPPED, OVER, STOPPED, expired, STOPPED)
+    outbox = Outbox()
+    outbox.add(STOPPED, OVER, STOPPED, expired, STOPPED, round_=None)
     outbox.add(OVER, room=TOPICS[0])
     assert outbox.drain() == [OVER, expired, STOPPED, OVER]
+
+
+def test_unseen_stops_do_not_delay_a_score_once_their_topics_have_newer_rounds() -> None:
+    outbox = Outbox()
+    for topic in NO_BOARDS:
+        outbox.add(STOPPED, room=topic)
+    outbox.add(SCORE)
+    assert outbox.drain() == [SCORE]
 
 
 @pytest.mark.parametrize("had_board", [True, False], ids=["recorded", "row of 0.17.0"])
 def test_stopped_round_that_had_a_board_is_never_dropped(*, had_board: bool) -> None:
     seen = replace(STOPPED, had_board=True) if had_board else replace(STOPPED, round_id=ROUND.id)
-    assert Outbox(seen, STOPPED, STOPPED).drain() == [seen, STOPPED]
+    assert Outbox(seen, STOPPED, STOPPED).drain() == [seen]
 
 
 @pytest.mark.parametrize("topics", [TOPICS, NO_BOARDS], ids=["with boards", "without boards"])
