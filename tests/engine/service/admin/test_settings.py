@@ -81,7 +81,7 @@ async def test_default_size_applies_unless_player_specifies_one(room: Room) -> N
 async def test_starting_rounds_can_be_restricted_to_admins(room: Room) -> None:
     await room.choose(Setting.STARTERS, ON)
     await room.post("/newgame", BEN, is_admin=False)
-    assert await room.messages(Rejection) == [Rejection(Reason.ADMINS_START)]
+    assert await room.messages(Rejection) == [Rejection(Reason.ADMINS_START, "Ben")]
     assert await room.post("/newgame") is Outcome.ACCEPTED
     await room.post("/endgame")
     await room.choose(Setting.STARTERS, OFF)

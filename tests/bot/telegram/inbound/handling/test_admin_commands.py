@@ -250,7 +250,7 @@ async def test_unverified_pause_is_never_applied_after_a_later_resume(
     await deliver_to_new_bot(services, group, pause)
     await deliver_to_new_bot(services, group, build_updates(group, group.owner, "/resume"))
     await deliver_to_new_bot(services, group, pause)
-    assert await playing.messages(Rejection) == [Rejection(Reason.NOT_PAUSED)]
+    assert await playing.messages(Rejection) == [Rejection(Reason.NOT_PAUSED, "Ana")]
     assert not await is_paused(playing)
 
 
