@@ -79,11 +79,7 @@ class Router:
     async def _enqueue(self, envelopes: Sequence[Envelope]) -> None:
         routes = await self._typed_guesses.enqueue_valid(envelopes)
         self.record_chatter([each for each in envelopes if routes[each] is Route.CHATTER])
-        rejected_guesses = {each for each in envelopes if routes[each] is Route.REJECTED}
-        for_handlers = [
-            each for each in envelopes if routes[each] in {Route.UPDATE_QUEUE, Route.REJECTED}
-        ]
-        await self._queue.enqueue(for_handlers, rejected_guesses)
+        await self._queue.enqueue(routes)
 
     def record_chatter(self, envelopes: Sequence[Envelope]) -> None:
         """Record message IDs in the background, to track how far the board has scrolled up."""

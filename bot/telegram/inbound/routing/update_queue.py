@@ -3,7 +3,7 @@
 import asyncio
 import json
 from collections import defaultdict
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import count
 from typing import Final
@@ -18,7 +18,9 @@ from engine.lanes import NO_CAP, Submission
 from engine.service.core import updates
 from engine.service.core.context import Services
 from engine.service.core.metrics import ExceededLimit
+from engine.service.play.validation import Route
 
+_FOR_HANDLERS: Final = (Route.UPDATE_QUEUE, Route.REJECTED)
 REJECTED_GUESSES_BURST: Final = 300
 """Covers the guesses that arrive while a /resume is still queued, which the handler will accept."""
 _REJECTED_GUESSES: Final = f"2 per second burst {REJECTED_GUESSES_BURST}"
@@ -40,13 +42,12 @@ class UpdateQueue:
         self._reserve_used = TTLCache[tuple[int, int], Iterator[int]](10_000, ttl=60)
         """Counts the admin commands sent to a full group, by chat and sender."""
 
-    async def enqueue(
-        self, envelopes: Sequence[Envelope], rejected_guesses: Container[Envelope]
-    ) -> None:
-        """Enqueue updates in order, dropping any whose chat or sender has reached its queue limit.
+    async def enqueue(self, routes: Mapping[Envelope, Route]) -> None:
+        """Enqueue the updates that need a handler, in order, unless a queue limit is reached.
 
-        ``rejected_guesses`` are also dropped, without a notice, beyond the chat's allowance.
+        Rejected guesses beyond the chat's allowance are dropped too, but without a notice.
         """
+        envelopes = [each for each in routes if routes[each] in _FOR_HANDLERS]
         if not envelopes:
             return
         memberships = [each for each in envelopes if each.kind is UpdateKind.MEMBERSHIP]
@@ -58,14 +59,15 @@ class UpdateQueue:
             self._allowance.reset(command.tg_chat_id)
 
         prioritized = {*memberships, *urgent}
-        others = []
-        for each in envelopes:
-            is_excess = each in rejected_guesses and not self._allowance.try_spend(each.tg_chat_id)
-            if each not in prioritized and not is_excess:
-                others.append(each)
+        others = [each for each in envelopes if each not in prioritized]
+        others = [each for each in others if self._spend_allowance(each, routes[each])]
         stored = await self._queues.enqueue_many(map(build_job, others))
         rejected += [each for each in others if each.job_id not in stored]
         self._rejected.report(rejected, ExceededLimit.INBOX_FULL)
+
+    def _spend_allowance(self, envelope: Envelope, route: Route) -> bool:
+        """Return False for a rejected guess that exceeds the allowance of its chat."""
+        return route is not Route.REJECTED or self._allowance.try_spend(envelope.tg_chat_id)
 
     async def _enqueue_urgent(self, envelopes: Sequence[Envelope]) -> list[Envelope]:
         """Enqueue admin commands in the urgent group of each chat, and return any rejected.
