@@ -72,7 +72,8 @@ async def tap(chat: Chat, user: User, *labels: str) -> str:
     toast = ""
     for label in labels:
         press = await chat.press(user, live_boards(chat)[-1], label)
-        toast = await asyncio.wait_for(press.answer, TIMEOUT_S)
+        async with asyncio.timeout(TIMEOUT_S):
+            toast = await press.answer
     return toast.replace("\u200e", "")
 
 
