@@ -2,7 +2,7 @@
 
 After each round, it checks that no guess was lost or counted twice and that replies were delivered.
 Every open round must have a board, and every ended round a round-over message, unless it was
-stopped and a newer round has ended. After a sequence of /pause and /resume commands, each room must
+stopped and a newer one has started. After a sequence of /pause and /resume commands, each room must
 be in the state set by the last admin command. Exits with status 1 on any violation.
 """
 
