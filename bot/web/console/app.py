@@ -193,7 +193,7 @@ class Console:
                 html = self._render(template, grant=grant, **context)
             spent_s = time.monotonic() - started_s
             yield f"data:{json.dumps(html)}\n\n"
-            # Refresh less often when rendering is slow, to avoid adding load to a loaded system.
+            # Refresh less often when rendering is slow, because the process may be overloaded.
             interval_s = min(max(_REFRESH_S, 10 * spent_s), _MAX_INTERVAL_S)
 
     async def _show_confirmation(self, request: Request) -> Response:

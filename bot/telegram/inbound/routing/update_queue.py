@@ -22,7 +22,7 @@ from engine.service.play.validation import Route
 
 _FOR_HANDLERS: Final = (Route.UPDATE_QUEUE, Route.REJECTED)
 REJECTED_GUESSES_BURST: Final = 300
-"""Covers the guesses that arrive while a /resume is still queued, which the handler will accept."""
+"""Large, because the fast path also rejects guesses that follow a /resume that is still queued."""
 _REJECTED_GUESSES: Final = f"2 per second burst {REJECTED_GUESSES_BURST}"
 """The allowance of rejected guesses per chat that reach a handler and get a reply.
 
