@@ -10,7 +10,7 @@ from bot.telegram.buttons import callback_data
 from bot.telegram.client.api import Json
 from engine import ids
 from engine.game.request_id import Press, RequestId, message_request_id
-from engine.game.settings import Choice, MenuPage
+from engine.game.settings import OFF, Choice, MenuPage
 
 _MEMBERSHIP_FIELDS: Final = frozenset(
     {"left_chat_member", "new_chat_members", "migrate_from_chat_id", "migrate_to_chat_id"}
@@ -81,6 +81,18 @@ class Envelope:
                 return not text.startswith("/") or find_explicit_guess(text) is not None
             case _:
                 return False
+
+    @property
+    def ends_pause(self) -> bool:
+        """Whether this is /resume, its button, or the same choice in the settings menu."""
+        text = self.content.get("text", "")
+        match callback_data.decode(self.content.get("data", "")):
+            case Choice(setting, value):
+                return setting.is_pause and value == OFF
+            case callback_data.RunCommand() as action:
+                text = action.text
+        command = find_command(text)
+        return command is not None and command.ends_pause
 
     @property
     def needs_command_slot(self) -> bool:
