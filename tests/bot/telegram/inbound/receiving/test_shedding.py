@@ -144,15 +144,24 @@ async def test_full_polls_start_shedding_unless_their_dates_show_a_short_delay(
     assert (count_read(flood) < len(flood)) == is_shed
 
 
-async def test_shedding_allows_burst_of_20_presses_or_commands_then_two_per_second(
+async def test_shedding_allows_burst_of_20_presses_then_two_per_second(
     shedder: Shedder, flooded: Chat
 ) -> None:
     flooders = create_crowd(flooded.telegram, 40)
     for second, read_of_each in enumerate([20, 2]):
         presses = tap(flooded, flooders, 1_000)
-        commands = type_texts(flooded, flooders, 1_000, "/top", date_s=SECOND + second)
-        poll(shedder, presses + commands, now_ms=second * 1_000)
-        assert count_read(presses) == count_read(commands) == 40 * read_of_each
+        poll(shedder, presses, now_ms=second * 1_000)
+        assert count_read(presses) == 40 * read_of_each
+
+
+async def test_commands_beyond_a_burst_of_20_are_dropped_until_sender_slows_down(
+    shedder: Shedder, flooded: Chat
+) -> None:
+    flooders = create_crowd(flooded.telegram, 40)
+    for second, sent_by_each, read_of_each in (0, 25, 20), (1, 25, 0), (2, 3, 0), (4, 3, 2):
+        commands = type_texts(flooded, flooders, 40 * sent_by_each, "/top", date_s=SECOND + second)
+        poll(shedder, commands, now_ms=second * 1_000)
+        assert count_read(commands) == 40 * read_of_each
 
 
 async def test_presses_are_dropped_until_sender_slows_down(shedder: Shedder, flooded: Chat) -> None:
