@@ -1,7 +1,11 @@
 """A room that fills a lowered ceiling gets one batch per throttle interval."""
 
+from dataclasses import replace
+
 import pytest
 
+from bot.runtime.queues import build_guess_queues
+from bot.settings import load_settings
 from engine.game.operations import RoomFilter
 from engine.service.core.context import Services
 from engine.service.operators import backlogs
@@ -49,6 +53,23 @@ async def test_room_is_not_slowed_unless_it_fills_a_lowered_ceiling(
     assert await score_all(services) == 1
 
 
+@pytest.mark.usefixtures("long_interval")
+async def test_late_guesses_are_not_throttled_but_those_for_the_next_round_are(
+    services: Services,
+) -> None:
+    room, room_id = await open_room(services, -1)
+    await set_room_limits(services, OLGA, room_id, {"ceiling": 2})
+    await room.post(await room.secret())
+    for number in range(9):
+        await room.post(await room.wrong(number))
+    assert await score_all(services) == 2
+    await room.post("/newgame")
+    for number in range(6):
+        await room.post(await room.wrong(number))
+    await age_jobs(services, "cm", 601)
+    assert await score_all(services) == 8 + 2
+
+
 async def test_round_of_a_throttled_room_ends_after_its_queued_guesses(services: Services) -> None:
     room, room_id = await open_room(services, -1, guesses=6)
     await set_room_limits(services, OLGA, room_id, {"ceiling": 1})
@@ -72,6 +93,28 @@ async def test_throttled_room_is_reported_at_its_ceiling_and_is_not_late(
     assert (room.state, room.is_late, overview.oldest_ms) == (RoomState.AT_CEILING, False, 0)
     stats = await backlogs.read_guess_stats(services, 1)
     assert (stats.longest_wait_ms, backlogs.list_late_groups(stats)) == (0, [])
+
+
+@pytest.mark.usefixtures("long_interval")
+@pytest.mark.parametrize(
+    ("changes", "is_late"),
+    [({"cap": 50}, True), ({"weight": 2}, True), ({"ceiling": 2}, False), ({"plan": "bronze"}, False)],
+    ids=str,
+)
+async def test_low_default_ceiling_hides_no_backlog_unless_an_operator_lowers_it_further(
+    services: Services, changes: dict[str, int | str], *, is_late: bool
+) -> None:
+    """The operator's process has the standard default, and learns the workers' from Redis."""
+    low = load_settings().model_copy(update={"room_ceiling": 4})
+    workers = replace(services, guesses=build_guess_queues(services.redis, low, 1))
+    await set_plan(workers, OLGA, "bronze", {"ceiling": 2})
+    _, room_id = await open_room(workers, -1, guesses=20)
+    await set_room_limits(workers, OLGA, room_id, changes)
+    await score_all(workers)
+    await age_jobs(services, "cm", 41)
+    overview = await read_overview(services, RoomFilter(), limit=1)
+    assert overview.rooms[0].is_late is is_late
+    assert (overview.oldest_ms > backlogs.LATE_MS) is is_late
 
 
 async def test_stuck_guesses_and_queued_updates_of_a_throttled_room_are_still_late(
