@@ -19,15 +19,11 @@ ROUND_STARS: Final = 3
 
 @dataclass(frozen=True, slots=True)
 class Size:
-    """A difficulty level. ``par`` is the number of guesses a perfectly logical player needs.
-
-    ``max_guesses`` is None if guesses are unlimited.
-    """
+    """A difficulty level. ``max_guesses`` is None if guesses are unlimited."""
 
     name: str
     places: int
     emoji: int
-    par: int
     max_guesses: int | None = None
 
     @property
@@ -37,19 +33,14 @@ class Size:
 
 
 SIZES: Final[Mapping[str, Size]] = {
-    "easy": Size("easy", places=4, emoji=8, par=4),
-    "normal": Size("normal", places=5, emoji=12, par=6),
-    "classic": Size("classic", places=6, emoji=16, par=7),
+    "easy": Size("easy", places=4, emoji=8),
+    "normal": Size("normal", places=5, emoji=12),
+    "classic": Size("classic", places=6, emoji=16),
 }
 """The difficulty levels for regular rounds, keyed by name, from easiest to hardest."""
-DAILY: Final = Size("daily-5", places=5, emoji=10, par=4, max_guesses=6)
+DAILY: Final = Size("daily-5", places=5, emoji=10, max_guesses=6)
 """The difficulty level used for daily puzzles."""
 ALL_SIZES: Final[Mapping[str, Size]] = {**SIZES, DAILY.name: DAILY}
-
-
-def find_size(places: int) -> Size:
-    """Return the entry in ``SIZES`` with the given code length, which must exist."""
-    return next(size for size in SIZES.values() if size.places == places)
 
 
 def next_size(size: Size, *, is_solved: bool) -> Size:

@@ -21,8 +21,6 @@ ALL_TIME: Final = 0
 """The sentinel ``week`` value for the all-time leaderboard."""
 _ALL_TIME_WITH_SOLO_ROUNDS: Final = -1
 """The sentinel ``week`` value for the all-time total shown by /me, which includes solo rounds."""
-_LEADERBOARD_ROWS: Final = 3
-"""Rows per leaderboard, chosen so that all three leaderboards fit on a phone screen."""
 _CHECKED_ROWS: Final = 250
 """The number of top players to check for bans. This exceeds the limit of 200 ignored players."""
 _ENTRIES: Final = sa.select(
@@ -61,7 +59,7 @@ async def read_week(sql: Connection, chat_id: ChatId, calendar_ms: int) -> int:
 _RANKED: Final = _ENTRIES.order_by(leaderboards.c.stars.desc(), leaderboards.c.player_id)
 _CHECKED: Final = _RANKED.limit(_CHECKED_ROWS)
 _IS_VISIBLE: Final = ~is_in(leaderboards.c.player_id, "hidden_ids")
-_LEADERS: Final = _RANKED.where(_IS_VISIBLE).limit(_LEADERBOARD_ROWS)
+_LEADERS: Final = _RANKED.where(_IS_VISIBLE).limit(sa.bindparam("limit", type_=sa.Integer))
 _SHOWN: Final = sa.union(_LEADERS.subquery().select(), _OWN_ENTRY).subquery()
 _AHEAD: Final = _ENTRIES.with_only_columns(sa.func.count()).where(
     leaderboards.c.stars > _SHOWN.c.stars, _IS_VISIBLE
@@ -76,9 +74,9 @@ _SELECT_WINNERS: Final = sa.select(
 
 
 async def list_winners(
-    sql: Connection, chat_id: ChatId, week: int, requester_id: PlayerId | None
+    sql: Connection, chat_id: ChatId, week: int, requester_id: PlayerId | None, limit: int = 3
 ) -> tuple[Winner, ...]:
-    """List the players with the most stars in a week, plus the requesting player.
+    """List the ``limit`` players with the most stars in a week, plus the requesting player.
 
     Other players who are ignored, muted or have left the chat are excluded from the ranking.
     """
@@ -86,13 +84,11 @@ async def list_winners(
     leaders = await sql.execute(_CHECKED, table)
     others = [row.player_id for row in leaders if row.player_id != requester_id]
     hidden_ids = await bans.find_banned(sql, chat_id, others)
-    found = await sql.execute(
-        _SELECT_WINNERS, table | {"player_id": requester_id, "hidden_ids": list(hidden_ids)}
-    )
-    rows = found.all()
+    shown = {"player_id": requester_id, "hidden_ids": list(hidden_ids), "limit": limit}
+    rows = (await sql.execute(_SELECT_WINNERS, table | shown)).all()
     winners = [Winner(row.ahead + 1, row.name, row.stars, player_id=row.player_id) for row in rows]
-    if len(rows) >= _LEADERBOARD_ROWS:
-        last_leader = rows[_LEADERBOARD_ROWS - 1]
+    if len(rows) >= limit:
+        last_leader = rows[limit - 1]
         listed = sum(row.stars >= last_leader.stars for row in rows)
         unlisted = last_leader.ahead + last_leader.tied - listed
         last_tied = listed - 1

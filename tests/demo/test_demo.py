@@ -95,7 +95,7 @@ async def check_logo_is_the_icon_and_the_bots_picture(page: Page) -> None:
 
 async def check_daily_counts_for_group(page: Page, home: Path) -> None:
     miniapp = page.frame_locator("iframe")
-    await page.get_by_role("button", name="Daily").click()
+    await page.get_by_role("navigation").get_by_role("button", name="Daily puzzle").click()
     await expect(miniapp.locator("#keyboard button")).to_have_count(10)
     await guess_in_miniapp(page, read_secret(home, DAILY.name))
     await expect(miniapp.locator(".record")).to_be_visible()
@@ -158,7 +158,7 @@ async def play_in_the_chat_and_the_mini_app(page: Page, home: Path) -> None:
     await expect(chat).to_contain_text("Alex\u2069 cracked it")
 
     await check_daily_counts_for_group(page, home)
-    await press(page, "Today's code")
+    await press(page, "Daily puzzle")
     await expect(page.get_by_role("button", name="Daily", pressed=True)).to_be_visible()
 
     await page.set_viewport_size({"width": 320, "height": 568})

@@ -11,8 +11,8 @@ from testbed.waiting import TIMEOUT_S
 
 
 async def open_from(message: Message, user: User, private: Chat) -> None:
-    """Press *Today's code* under a group message, and follow its link."""
-    press = await message.chat.press(user, message, "Today's code")
+    """Press *Daily puzzle* under a group message, and follow its link."""
+    press = await message.chat.press(user, message, "Daily puzzle")
     await asyncio.wait_for(press.answer, TIMEOUT_S)
     await private.send(user, f"/start {press.url.partition('?start=')[2]}")
     await private.wait_for("6 guesses")

@@ -188,12 +188,12 @@ async def photograph_group_daily(
         return await page.screenshot()
 
     before = await shoot()
-    press = await group.press(player, card, "Today's code")
+    press = await group.press(player, card, "Daily puzzle")
     await press.answer
     await photograph_daily(browser, bot, group.telegram.private(player), player)
     for wrong_guesses, friend in enumerate(others, start=2):
         await solve_from_card(bot, card, friend, wrong_guesses)
-    await group.wait_for(f"{1 + len(others)} of you cracked today's code")
+    await group.wait_for(f"{1 + len(others)} of you cracked daily puzzle")
     await join_pictures(page, "daily-group", [[before, await shoot()]])
     await page.close()
 
@@ -222,7 +222,7 @@ async def photograph_daily(browser: Browser, bot: Settings, private: Chat, playe
         for label in (*guess, renderer.text("button_guess")):
             press = await private.press(player, board, label)
             await press.answer
-        await private.wait_for(renderer.text("daily_progress", number=number, total=6))
+        await private.wait_for(f"{number}/6")
     await take(browser, "daily-board", private, player, last=1, screen=Screen(360, None))
     await private.send(player, "".join(daily.theme.emoji_of(daily.secret)))
     await private.wait_for(renderer.text("daily_record", played=1, solved=1))

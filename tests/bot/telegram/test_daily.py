@@ -30,7 +30,7 @@ async def test_member_solves_daily_puzzle_privately_without_spoiling_it_for_grou
     toast = await tap(private, ben, secret[1], absent, *secret[2:], "Guess")
     marks = "🟡❌🟩🟩🟩"
     assert marks in toast
-    board = await private.wait_for("1 of 6 guesses")
+    board = await private.wait_for("1/6")
     assert marks in board.text
     signed = {label for label in board.labels if label[-1] in "✓✕"}
     assert signed == {f"{absent}✕", *(f"{emoji}✓" for emoji in secret[1:])}

@@ -59,7 +59,7 @@ async def test_private_chat_never_mentions_an_admin(
         for times, command in enumerate(["/today", "/board", "/endgame", "/seal"], 1):
             await private.send(ana, command)
             await private.wait_for(advice, times)
-        press = await private.press(ana, welcome, "Today's code")
+        press = await private.press(ana, welcome, "Daily puzzle")
         assert await press.answer == advice
         await private.send(ana, "/help")
         help_page = await private.wait_for("/settings")

@@ -63,7 +63,7 @@ async def test_game_is_not_bound_to_an_ordinary_reply_thread(
     await group.send(ana, "/newgame", reply_to=answer)
     await group.wait_for("Round 1")
     await group.send(ben, "/newgame", reply_to=answer)
-    await group.wait_for("The board is just above")
+    await group.wait_for("I posted the board a moment ago")
     await group.send(ana, "/endgame")
     assert (await group.wait_for("The round was stopped")).reply_to is not question
 

@@ -45,6 +45,26 @@ def test_name_is_truncated_to_display_width(name: str, shown: str) -> None:
     assert cut_to_width(name, 62) == shown
 
 
+@pytest.mark.parametrize(
+    ("names", "limit_px", "shown"),
+    [
+        (("Alexander Petrov", "Alexander Smith"), 100, ["Alexander P", "Alexander S"]),
+        (("Анастасия Иванова", "Анастасия Петрова"), 100, ["Анастас… И", "Анастас… П"]),
+        (("Анастасия Иванова", "Анастасия Игнатова"), 100, ["Анаста… Ив", "Анаста… Иг"]),
+        (("Анастасия Иванова", "Анастасия"), 100, ["Анастас… И", "Анастасия"]),
+        (("Анастасия Иванова", "Анастасия Петрова"), 39, ["А. И", "А. П"]),
+        (("Анастасия Александрова", "Анастасия Александрук"), 100, ["Анастасия", "Анастасия"]),
+        (("Maria Gonzalez Ruiz", "Maria Gonzalez"), 60, ["Maria", "Maria"]),
+        (("Maria Gonzalez", "Maria Santiago"), 90, ["Maria Gon…", "Maria San…"]),
+        (("محمد الأحمد", "محمد الحسن"), 70, ["محمد الأ", "محمد الح"]),
+    ],
+)
+def test_namesakes_are_told_apart_or_keep_their_first_name(
+    names: tuple[str, str], limit_px: int, shown: list[str]
+) -> None:
+    assert [cut_to_width(name, limit_px, names) for name in names] == shown
+
+
 def test_name_does_not_affect_surrounding_text() -> None:
     html = name_html("<b>&@everyone t.me/spam /pause")
     assert "<b>&lt;b&gt;&amp;" in html

@@ -10,7 +10,6 @@ from engine.game.rules import (
     compute_commitment,
     count_points,
     draw,
-    find_size,
     is_probe,
     next_size,
     percent,
@@ -76,12 +75,12 @@ def test_next_size_is_smaller_after_an_unsolved_round_or_the_largest_size(
 
 
 def test_round_sizes_have_documented_parameters() -> None:
-    sizes = [find_size(4), find_size(5), find_size(6), DAILY]
-    assert [(size.emoji, size.par, size.max_guesses, size.full_score) for size in sizes] == [
+    sizes = [*SIZES.values(), DAILY]
+    assert [(size.emoji, size.places, size.max_guesses, size.full_score) for size in sizes] == [
         (8, 4, None, 400),
-        (12, 6, None, 500),
-        (16, 7, None, 600),
-        (10, 4, 6, 500),
+        (12, 5, None, 500),
+        (16, 6, None, 600),
+        (10, 5, 6, 500),
     ]
 
 

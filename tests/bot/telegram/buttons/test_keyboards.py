@@ -64,7 +64,7 @@ async def test_round_over_buttons_lead_to_an_easier_or_harder_round_in_one_row(
     right, _ = await start_round(bot, group, ana)
     await group.send(ana, right)
     over = await group.wait_for("cracked it")
-    for number, label in enumerate(["Harder: 5 of 12", "Easier: 4 of 8"], start=2):
+    for number, label in enumerate(["Harder round", "Easier round"], start=2):
         assert len(over.keyboard) == 1
         await group.press(ana, over, label)
         await group.wait_for(f"Round {number}")

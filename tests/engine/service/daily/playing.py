@@ -68,7 +68,7 @@ async def play(services: Services, account: Account, wrong_guesses: int = 0) -> 
 
 
 async def play_from(group: Room, account: Account, wrong_guesses: int = 0) -> None:
-    """Press *Today's code* in a group, and play."""
+    """Press *Daily puzzle* in a group, and play."""
     await join_group(group.services, group.location, account)
     await play(group.services, account, wrong_guesses)
 

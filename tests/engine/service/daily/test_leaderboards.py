@@ -87,3 +87,18 @@ async def test_account_deletion_anonymizes_group_stars_and_deletes_private_ones(
     async with services.database.reading() as sql:
         chats = await sql.execute(sa.select(leaderboards.c.chat_id).distinct())
         assert len(chats.all()) == 1
+
+
+@pytest.mark.parametrize("wrong_guesses", [0, 6])
+async def test_round_over_suggests_the_daily_puzzle_until_a_member_has_finished_one(
+    services: Services, topics: list[Room], wrong_guesses: int
+) -> None:
+    await win_round(topics[0], ANA)
+    await join_group(services, topics[1].location, BEN)
+    await win_round(topics[0], ANA)
+    await play_from(topics[1], BEN, wrong_guesses)
+    await win_round(topics[0], ANA)
+    await win_round(Room(services, -2), ANA)
+    await win_round(Room(services, ANA.tg_user_id, is_private=True), ANA)
+    suggestions = [over.suggests_daily for over in await topics[0].messages(RoundOver)]
+    assert suggestions == [True, True, False, True, False]

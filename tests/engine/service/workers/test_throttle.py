@@ -98,7 +98,12 @@ async def test_throttled_room_is_reported_at_its_ceiling_and_is_not_late(
 @pytest.mark.usefixtures("long_interval")
 @pytest.mark.parametrize(
     ("changes", "is_late"),
-    [({"cap": 50}, True), ({"weight": 2}, True), ({"ceiling": 2}, False), ({"plan": "bronze"}, False)],
+    [
+        ({"cap": 50}, True),
+        ({"weight": 2}, True),
+        ({"ceiling": 2}, False),
+        ({"plan": "bronze"}, False),
+    ],
     ids=str,
 )
 async def test_low_default_ceiling_hides_no_backlog_unless_an_operator_lowers_it_further(

@@ -204,7 +204,7 @@ async def test_button_presses_missed_scores_and_links_work_in_webhook_mode(
         await group.press(ana, board, "Guess", is_expired=True)
         await wait_for_missed_score(group, ana)
         await group.send(ana, "/today")
-        link = await group.press(ana, await group.wait_for("a new code every day"), "Today's code")
+        link = await group.press(ana, await group.wait_for("a new code every day"), "Daily puzzle")
         await link.answer
         assert "?start=" in link.url
     telegram.assert_clean()
