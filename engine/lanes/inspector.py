@@ -3,7 +3,6 @@
 import heapq
 import sys
 from collections.abc import Iterable
-from functools import partial
 from typing import Any, Final
 
 from engine import ids
@@ -218,18 +217,18 @@ class Inspector:
     async def _describe_groups(self, groups: Iterable[str]) -> list[GroupStats]:
         described: list[GroupStats] = []
         for batch in split_for_scripts(groups):
-            rows, claimed_ceiling = await self._scripts.run("stats", *batch)
-            parse = partial(self._parse_group, claimed_ceiling or self._default_ceiling)
-            described.extend(map(parse, batch, rows))
+            rows = await self._scripts.run("stats", *batch)
+            described.extend(map(self._parse_group, batch, rows))
         return described
 
-    def _parse_group(self, default_ceiling: int, group: str, row: list[Any]) -> GroupStats:
-        waiting, in_flight, ceiling, weight, oldest_us, payload, lease_us, paused, failing = row
+    def _parse_group(self, group: str, row: list[Any]) -> GroupStats:
+        waiting, in_flight, ceilings, weight, oldest_us, payload, lease_us, paused, failing = row
+        ceiling, default_ceiling = (each or self._default_ceiling for each in ceilings)
         return GroupStats(
             id=group,
             waiting=waiting,
             in_flight=in_flight,
-            ceiling=ceiling or default_ceiling,
+            ceiling=ceiling,
             default_ceiling=default_ceiling,
             weight=weight,
             oldest_ms=oldest_us // 1000,

@@ -2,10 +2,10 @@
 -- Reads per-group statistics.
 --
 -- Arguments: groups
--- Reply:     per group { waiting, in_flight, ceiling, weight, oldest_us, oldest_payload, lease_us,
---            is_paused, is_failing }, and the default ceiling. A ceiling is 0 if it is not set
+-- Reply:     per group { waiting, in_flight, { ceiling, default_ceiling }, weight, oldest_us,
+--            oldest_payload, lease_us, is_paused, is_failing }
 local now = read_clock()
-local default_ceiling = tonumber(call('HGET', base .. 'state', 'ceiling') or 0) -- set by a claim
+local default_ceiling = call('HGET', base .. 'state', 'ceiling') or 0 -- 0: nothing was claimed yet
 local function read_score(key, group, default)
   return tonumber(call('ZSCORE', base .. key, group) or default)
 end
@@ -52,7 +52,7 @@ for _, group in ipairs(ARGV) do
   rows[#rows + 1] = {
     call('ZCARD', pending_key(group)),
     read_score('gactive', group, 0),
-    read_score('glimit', group, 0),
+    { read_score('glimit', group, default_ceiling), tonumber(default_ceiling) },
     read_score('gweight', group, 1),
     now - oldest.seq,
     oldest.payload,
@@ -61,4 +61,4 @@ for _, group in ipairs(ARGV) do
     is_failing and 1 or 0,
   }
 end
-return { rows, default_ceiling }
+return rows

@@ -91,8 +91,7 @@ class Envelope:
                 return setting.is_pause and value == OFF
             case callback_data.RunCommand() as action:
                 text = action.text
-        command = find_command(text)
-        return command is not None and command.ends_pause
+        return find_command(text) is find_command(callback_data.RESUME)
 
     @property
     def needs_command_slot(self) -> bool:
