@@ -111,9 +111,9 @@ async def test_requests_start_a_few_per_iteration_and_probes_and_trusted_ones_ov
 @pytest.mark.parametrize(
     ("start", "repeated", "count"),
     [
-        (b"POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", b"1\r\na\r\n", 2_000),
-        (b"POST / HTTP/1.1\r\nContent-Length: 9999999\r\n\r\n", b"a", 3_000_000),
-        (b"GET / HTTP/1.1\r\nCookie: ", b"a", 1_000_000),
+        (b"Transfer-Encoding: chunked\r\n\r\n", b"1\r\na\r\n", 2_000),
+        (b"Content-Length: 9999999\r\n\r\n", b"a", 3_000_000),
+        (b"Cookie: ", b"a", 1_000_000),
     ],
     ids=["tiny chunks", "unread body", "header"],
 )
@@ -123,7 +123,7 @@ async def test_client_that_keeps_sending_is_disconnected(
     async with serve("127.0.0.1:0", Starlette()) as port:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         with closing(writer), suppress(ConnectionError):
-            writer.write(start + repeated * count)
+            writer.write(b"POST / HTTP/1.1\r\nHost: bot\r\n" + start + repeated * count)
             await asyncio.wait_for(reader.read(), TIMEOUT_S)  # returns when the server disconnects
 
 
@@ -131,7 +131,7 @@ async def test_pipelining_client_gets_one_response_and_is_told_to_reconnect() ->
     async with serve("127.0.0.1:0", Starlette()) as port:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         with closing(writer):
-            writer.write(b"GET / HTTP/1.1\r\n\r\n" * 100)
+            writer.write(b"GET / HTTP/1.1\r\nHost: bot\r\n\r\n" * 100)
             responses = await asyncio.wait_for(reader.read(), TIMEOUT_S)
     assert responses.count(b"HTTP/1.1 404") == responses.count(b"connection: close") == 1
 
@@ -155,8 +155,8 @@ async def test_reset_connection_is_released_before_its_keep_alive_timeout() -> N
 
     async with serve("127.0.0.1:0", app) as port:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
-        writer.write(b"GET / HTTP/1.1\r\n\r\n")
-        await reader.readline()
+        writer.write(b"GET / HTTP/1.1\r\nHost: bot\r\n\r\n")
+        assert b"200" in await reader.readline()
         no_linger = struct.pack("ii", 1, 0)
         writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, no_linger)
         writer.close()
