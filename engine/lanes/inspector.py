@@ -49,6 +49,11 @@ class Inspector:
         (count,) = await self._server.run(("EXISTS", f"{self._prefix}d:{ids.check(group)}:{dedup}"))
         return bool(count)
 
+    async def count_evicted_keys(self) -> int:
+        """Return how many idempotency keys the queue has deleted because of ``max_dedup_keys``."""
+        (count,) = await self._server.run(("HGET", f"{self._prefix}state", "evicted"))
+        return int(count or 0)
+
     async def depth(self, group: str) -> Depth:
         """Count one group's jobs in one round trip, which is much cheaper than `stats`."""
         counts = await self._scripts.run("depth", ids.check(group))
