@@ -8,7 +8,7 @@ local edit = ARGV[2]
 local emoji_id = ARGV[3]
 local places = tonumber(ARGV[4])
 local MAX_PRESSES = 100 -- Telegram redelivers at most one batch of 100 updates
-local MAX_INDEXED_DRAFTS = 100
+local MAX_DRAFTS = 10 -- per user and shard, so that a flood of short rounds leaves no more
 local TTL_S = 3600
 
 local saved = redis.call('GET', draft_key) or '[[], false, []]'
@@ -34,14 +34,20 @@ local function apply_edit()
   end
 end
 
+local function index_new_draft()
+  local count = redis.call('LPUSH', index_key, draft_key)
+  for _ = MAX_DRAFTS + 1, count do
+    local oldest_key = redis.call('RPOP', index_key)
+    -- A draft that expired and was started again is listed twice.
+    if not redis.call('LPOS', index_key, oldest_key) then redis.call('DEL', oldest_key) end
+  end
+end
+
 -- At maxmemory, Redis only rejects a script at its first write. For an existing draft that write is
 -- EXPIRE, which is always allowed, so an accepted guess can always be marked as sent. Only new
 -- drafts are rejected.
 local function save_with_press()
-  if #presses == 0 then
-    redis.call('LPUSH', index_key, draft_key)
-    redis.call('LTRIM', index_key, 0, MAX_INDEXED_DRAFTS - 1)
-  end
+  if #presses == 0 then index_new_draft() end
   redis.call('EXPIRE', index_key, TTL_S)
   table.insert(presses, press_id)
   if #presses > MAX_PRESSES then table.remove(presses, 1) end
