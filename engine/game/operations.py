@@ -15,6 +15,8 @@ class ActionType(StrEnum):
 
     PAUSE = "pause"
     RESUME = "resume"
+    BLOCK = "block"
+    UNBLOCK = "unblock"
     SET = "set"
     DRAIN = "drain"
     REDRIVE = "redrive"

@@ -35,6 +35,7 @@ ROOM = Room(
     forum_pause=None,
     paused_by_operator=False,
     is_unreachable=False,
+    is_blocked=False,
     is_bot_admin=False,
     only_thread_id=None,
     plan=None,

@@ -13,6 +13,7 @@ from bot.settings import Settings
 from bot.telegram.client.api import Json
 from bot.telegram.client.retries import retry_telegram
 from bot.telegram.inbound.parsing.sanitizer import ALLOWED_UPDATES, sanitize_update
+from bot.telegram.inbound.receiving.blocklist import UpdateFilter
 from bot.telegram.inbound.receiving.poll_size import PollSize
 from bot.telegram.inbound.receiving.poller_election import PollerElection, PollerState
 from bot.telegram.inbound.receiving.polling_lock import build_polling_lock
@@ -42,8 +43,8 @@ class Poller:
     """Fetches batches of updates from Telegram and passes them to the inbox.
 
     Once a batch is stored, the next poll acknowledges it. Failed polls are retried with backoff,
-    and Telegram redelivers the same updates. Updates are dropped here only by ``Shedder``, during a
-    flood that the bot can't keep up with.
+    and Telegram redelivers the same updates. Updates are dropped here only by ``Blocklist``, and by
+    ``Shedder`` during a flood that the bot can't keep up with.
 
     Telegram allows one poller per token, so ``PollerElection`` decides which process may poll.
 
@@ -52,8 +53,16 @@ class Poller:
     """
 
     def __init__(
-        self, settings: Settings, services: Services, bot: Bot, inbox: Inbox, mode: UpdateMode
+        self,
+        settings: Settings,
+        services: Services,
+        bot: Bot,
+        inbox: Inbox,
+        mode: UpdateMode,
+        *,
+        drop_blocked: UpdateFilter = list,
     ) -> None:
+        self._drop_blocked = drop_blocked
         self._clock = services.clock
         self._bot = bot
         self._inbox = inbox
@@ -119,7 +128,9 @@ class Poller:
             limit = 1  # Telegram limits a quick retry to one update, so more may be pending
         if not await self._lead(stop):  # Telegram delivers these updates to the new leader too
             return
-        admitted = self._shedder.shed(updates, self._clock.now_ms(), limit)
+        allowed = self._drop_blocked(updates)
+        limit -= len(updates) - len(allowed)  # a full poll must still count as full
+        admitted = self._shedder.shed(allowed, self._clock.now_ms(), limit)
         await self._store(admitted, updates, stop)
 
     async def _is_ready(self, stop: asyncio.Event) -> bool:

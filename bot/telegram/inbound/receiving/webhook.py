@@ -22,6 +22,7 @@ from bot.settings import Settings
 from bot.telegram.client.api import Json
 from bot.telegram.client.retries import attempt_call, retry_telegram
 from bot.telegram.inbound.parsing import sanitizer
+from bot.telegram.inbound.receiving.blocklist import UpdateFilter
 from bot.telegram.inbound.receiving.update_mode import UpdateMode
 from bot.telegram.inbound.routing.inbox import Inbox
 from engine.batcher import Batcher
@@ -51,8 +52,16 @@ class Webhook:
     """
 
     def __init__(
-        self, settings: Settings, services: Services, bot: Bot, inbox: Inbox, mode: UpdateMode
+        self,
+        settings: Settings,
+        services: Services,
+        bot: Bot,
+        inbox: Inbox,
+        mode: UpdateMode,
+        *,
+        drop_blocked: UpdateFilter = list,
     ) -> None:
+        self._drop_blocked = drop_blocked
         self._update_mode = mode
         self._url = mode.urls.wanted
         self._secret = settings.webhook_secret
@@ -85,7 +94,10 @@ class Webhook:
         except HTTPException as error:
             return Response(status_code=error.status_code, headers=_RETRY_AFTER)
         try:
-            update = sanitizer.sanitize_update(json.loads(body), self._bot.username)
+            raw_update = json.loads(body)
+            if not self._drop_blocked([raw_update]):
+                return Response()
+            update = sanitizer.sanitize_update(raw_update, self._bot.username)
         except (ValueError, AttributeError, RecursionError):  # not a JSON object
             _log.warning("unreadable_update", size=len(body))
             return Response()  # an error status would make Telegram retry for a day

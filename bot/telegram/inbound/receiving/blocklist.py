@@ -1,0 +1,88 @@
+"""Drops the updates of groups that an operator has blocked."""
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from bot.telegram.client.api import Json, is_supergroup
+from engine.service.core import tasks
+from engine.service.core.context import Services
+from engine.service.core.metrics import ExceededLimit
+from engine.service.operators import blocks
+
+_INTERVAL_S: Final = 1
+_IDLE_INTERVAL_S: Final = 5
+"""The interval while no group is blocked and no updates arrive."""
+
+UpdateFilter = Callable[[list[Json]], list[Json]]
+
+
+class Blocklist:
+    """This process's copy of the blocked groups.
+
+    Attributes:
+        groups_to_leave: The IDs of the blocked groups that the bot may still be a member of.
+            ``GroupLeaver`` empties this set.
+    """
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._current_ids: dict[int, int] = {}
+        self._has_traffic = False
+        self.groups_to_leave: Final[set[int]] = set()
+
+    async def run(self, stop: asyncio.Event) -> None:
+        """Follow the changes that operators make, until ``stop`` is set."""
+        await tasks.repeat(self.refresh, _IDLE_INTERVAL_S, stop, busy_s=_INTERVAL_S)
+
+    async def refresh(self) -> bool:
+        """Read the blocked groups from the database. Return whether to do so again soon."""
+        current_ids = await blocks.read_blocked_groups(self._services)
+        self.groups_to_leave.update(set(current_ids.values()) - self._current_ids.keys())
+        self._current_ids = current_ids
+        had_traffic = self._has_traffic
+        self._has_traffic = False
+        return had_traffic or bool(current_ids)
+
+    def drop_blocked(self, raw_updates: list[Json]) -> list[Json]:
+        """Return the raw updates without those of blocked groups. Does no I/O."""
+        self._has_traffic |= bool(raw_updates)
+        if not self._current_ids:
+            return raw_updates
+        admitted = [update for update in raw_updates if self._try_admit(update)]
+        if dropped := len(raw_updates) - len(admitted):
+            self._services.metrics.count_rejection(ExceededLimit.BLOCKED, dropped)
+        return admitted
+
+    def _try_admit(self, update: Json) -> bool:
+        match update:
+            case {"callback_query": {"message": {"chat": {"id": int(tg_chat_id)}}}}:
+                return tg_chat_id not in self._current_ids  # buttons outlive the membership
+            case {"message": {"migrate_to_chat_id": _} | {"migrate_from_chat_id": _}}:
+                return True  # the block must follow the group
+            case {"my_chat_member": {"new_chat_member": {"status": "left" | "kicked"}}}:
+                return True  # its handler cleans up, as after any removal
+            case {"my_chat_member": {"chat": {"id": int(tg_chat_id)}}}:
+                self._check_for_upgrades(tg_chat_id)
+                return self._admit_or_leave(tg_chat_id)
+            case {"message": {"chat": {"id": int(tg_chat_id)}}} | {
+                "chat_member": {"chat": {"id": int(tg_chat_id)}}
+            }:
+                return self._admit_or_leave(tg_chat_id)
+            case _:
+                return True
+
+    def _admit_or_leave(self, tg_chat_id: int) -> bool:
+        if tg_chat_id not in self._current_ids:
+            return True
+        self.groups_to_leave.add(self._current_ids[tg_chat_id])
+        return False
+
+    def _check_for_upgrades(self, joined_tg_chat_id: int) -> None:
+        """Revisit the blocked basic groups, because one of them may have become this supergroup.
+
+        Telegram doesn't announce the upgrade of a group that the bot has left.
+        """
+        if is_supergroup(joined_tg_chat_id) and joined_tg_chat_id not in self._current_ids:
+            blocked_ids = self._current_ids.values()
+            self.groups_to_leave.update(each for each in blocked_ids if not is_supergroup(each))
