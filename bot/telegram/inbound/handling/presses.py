@@ -34,6 +34,7 @@ from engine.ids import RoundId
 from engine.service.admin import access, languages
 from engine.service.core import directory
 from engine.service.core.context import Outcome, Services
+from engine.service.core.ordering import SENT, STAMP
 from engine.service.core.requests import Request
 from engine.service.daily.groups import join_group
 from engine.service.play.views import read_own_guesses, read_rules
@@ -77,9 +78,15 @@ class PressHandler:
         if location is None:
             return Toast(renderer.text("toast_old"))
         account = to_account(query.from_user)
-        request_id = to_press(query).request_id
-        received_ms = query.api_kwargs.get(RECEIVED)
-        request = Request(location, account, request_id, renderer.language, received_ms=received_ms)
+        request = Request(
+            location,
+            account,
+            to_press(query).request_id,
+            renderer.language,
+            received_ms=query.api_kwargs.get(RECEIVED),
+            stamp=query.api_kwargs.get(STAMP),
+            sent_ms=query.api_kwargs.get(SENT),
+        )
         try:
             return await self._dispatch(query, request, renderer, action)
         except RejectedError as error:

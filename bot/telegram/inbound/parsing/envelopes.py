@@ -5,7 +5,7 @@ from enum import Enum, auto
 from typing import Final
 
 from bot.command_parser import find_button, find_command, find_explicit_guess
-from bot.commands import Button, Check
+from bot.commands import COMMANDS_BY_NAME, Button, Check
 from bot.telegram.buttons import callback_data
 from bot.telegram.client.api import Json
 from engine import ids
@@ -17,6 +17,8 @@ _MEMBERSHIP_FIELDS: Final = frozenset(
 )
 RECEIVED: Final = "received_ms"
 """Custom update field that holds the receive time. Handlers read it from ``api_kwargs``."""
+FOLLOWS_PAUSE: Final = "follows_pause"
+"""Custom update field that is set if a /pause or /resume may be queued before this update."""
 IS_ON_BOARD: Final = "is_on_board"
 """Custom field added to a callback query if the pressed button is on a board message."""
 
@@ -83,15 +85,37 @@ class Envelope:
                 return False
 
     @property
+    def needs_stamp(self) -> bool:
+        """Whether this may be a guess, starts a round or changes a pause, so its order matters."""
+        if self.may_be_guess or self.changes_pause:
+            return True
+        return isinstance(self._action, callback_data.SubmitGuess) or self._is_command("newgame")
+
+    @property
+    def changes_pause(self) -> bool:
+        """Whether this is /pause or /resume, or a button with the same effect."""
+        if self.kind is not UpdateKind.ADMIN_COMMAND:
+            return False
+        if isinstance(action := self._action, Choice):
+            return action.setting.is_pause
+        return self._is_command("pause") or self._is_command("resume")
+
+    @property
     def ends_pause(self) -> bool:
         """Whether this is /resume, its button, or the same choice in the settings menu."""
+        if isinstance(action := self._action, Choice):
+            return action.setting.is_pause and action.value == OFF
+        return self._is_command("resume")
+
+    @property
+    def _action(self) -> callback_data.Action | None:
+        return callback_data.decode(self.content.get("data", ""))
+
+    def _is_command(self, name: str) -> bool:
         text = self.content.get("text", "")
-        match callback_data.decode(self.content.get("data", "")):
-            case Choice(setting, value):
-                return setting.is_pause and value == OFF
-            case callback_data.RunCommand() as action:
-                text = action.text
-        return find_command(text) is find_command(callback_data.RESUME)
+        if isinstance(action := self._action, callback_data.RunCommand):
+            text = action.text
+        return find_command(text) is COMMANDS_BY_NAME[name]
 
     @property
     def needs_command_slot(self) -> bool:
@@ -107,7 +131,7 @@ class Envelope:
             return "my_chat_member" in self.update
         if not self.is_press:
             return True
-        action = callback_data.decode(self.content.get("data", ""))
+        action = self._action
         if not isinstance(action, callback_data.RunCommand):
             return False
         return is_private or find_button(action.text) is Button.RUNS

@@ -13,6 +13,7 @@ from bot.texts.names import clean_name
 from bot.texts.translations import find_language
 from engine.game.model import Account, ChatLocation
 from engine.game.request_id import message_request_id
+from engine.service.core.ordering import SENT, STAMP
 from engine.service.core.requests import Request
 from engine.service.play.validation import TypedText
 
@@ -38,6 +39,8 @@ def read_request(message: Json) -> Request | None:
         is_channel=sender_chat is not None and sender_chat["id"] != location.tg_chat_id,
         received_ms=message.get(RECEIVED),
         channel_post_id=replied["message_id"] if replied.get("is_automatic_forward") else None,
+        stamp=message.get(STAMP),
+        sent_ms=message.get(SENT),
     )
 
 

@@ -19,11 +19,12 @@ from bot.telegram.inbound.receiving.poller_election import PollerElection, Polle
 from bot.telegram.inbound.receiving.polling_lock import build_polling_lock
 from bot.telegram.inbound.receiving.shedding import FULL_POLL, Shedder
 from bot.telegram.inbound.receiving.update_mode import UpdateMode
-from bot.telegram.inbound.routing.inbox import Inbox
+from bot.telegram.inbound.routing.inbox import LARGE_BATCH, Inbox
 from engine.lanes import REDIS_ERRORS
 from engine.retries import is_set_within
 from engine.service.core.context import Services
 from engine.service.core.tasks import cancel_on_stop
+from engine.service.core.watermark import Watermark
 
 _POLL_S: Final = 5
 """Long-polling timeout: how long Telegram waits for an update before responding."""
@@ -61,8 +62,10 @@ class Poller:
         mode: UpdateMode,
         *,
         drop_blocked: UpdateFilter = list,
+        watermark: Watermark | None = None,
     ) -> None:
         self._drop_blocked = drop_blocked
+        self._watermark = watermark
         self._clock = services.clock
         self._bot = bot
         self._inbox = inbox
@@ -128,10 +131,15 @@ class Poller:
             limit = 1  # Telegram limits a quick retry to one update, so more may be pending
         if not await self._lead(stop):  # Telegram delivers these updates to the new leader too
             return
+        now_ms = self._clock.now_ms()
+        is_caught_up = len(updates) < min(limit, LARGE_BATCH)  # a large batch isn't routed yet
         allowed = self._drop_blocked(updates)
         limit -= len(updates) - len(allowed)  # a full poll must still count as full
-        admitted = self._shedder.shed(allowed, self._clock.now_ms(), limit)
-        await self._store(admitted, updates, stop)
+        admitted = self._shedder.shed(allowed, now_ms, limit)
+        if not await self._store(admitted, updates):
+            await self._postpone(stop)
+        elif self._watermark is not None and not stop.is_set():
+            self._watermark.record(now_ms, is_caught_up=is_caught_up)
 
     async def _is_ready(self, stop: asyncio.Event) -> bool:
         """Return whether updates can be stored. If not, let another process try, and wait."""
@@ -193,15 +201,16 @@ class Poller:
         )
         return updates
 
-    async def _store(self, admitted: list[Json], polled: list[Json], stop: asyncio.Event) -> None:
+    async def _store(self, admitted: list[Json], polled: list[Json]) -> bool:
+        """Store a batch. Return False if Telegram must redeliver it."""
         sanitized = [sanitize_update(update, self._bot.username) for update in admitted]
         is_partly_shed = len(polled) == FULL_POLL and len(admitted) < FULL_POLL
         if not await self._inbox.store_poll(sanitized, is_partly_shed=is_partly_shed):
-            await self._postpone(stop)
-            return
+            return False
         if polled:
             self._offset = polled[-1]["update_id"] + 1  # the next poll acknowledges them
         self.last_poll_ms = _now_ms()
+        return True
 
     async def _end(self) -> None:
         """Route and acknowledge the last updates."""

@@ -30,6 +30,7 @@ from engine.retries import log_outage
 from engine.service.core.context import Services
 from engine.service.core.metrics import ExceededLimit
 from engine.service.core.tasks import repeat
+from engine.service.core.watermark import Watermark
 
 _CONNECTIONS: Final = 100
 _RETRY_AFTER: Final = {"Retry-After": "2"}
@@ -38,7 +39,8 @@ _RETRY_AFTER: Final = {"Retry-After": "2"}
 Without it, Telegram's backoff grows to two minutes, which delays recovery after an outage. That
 delay still occurs if the reverse proxy fails, because the proxy doesn't send this header.
 """
-_CHECK_S: Final = 10
+_CHECK_S: Final = 5
+"""The interval for checking the delivery status. Expired rounds wait for the next check."""
 
 _log = structlog.get_logger(__name__)
 
@@ -60,8 +62,10 @@ class Webhook:
         mode: UpdateMode,
         *,
         drop_blocked: UpdateFilter = list,
+        watermark: Watermark | None = None,
     ) -> None:
         self._drop_blocked = drop_blocked
+        self._watermark = watermark
         self._update_mode = mode
         self._url = mode.urls.wanted
         self._secret = settings.webhook_secret
@@ -127,6 +131,7 @@ class Webhook:
     async def _check(self) -> None:
         """Register the webhook if needed, and record pending updates and delivery errors."""
         await self._update_mode.renew_lease()
+        asked_ms = self._services.clock.now_ms()
         info = await self._bot.get_webhook_info()
         needs_change = await self._update_mode.needs_change(info.url)
         if self._update_mode.is_starting:
@@ -137,6 +142,8 @@ class Webhook:
                 await self._set_webhook()
         if needs_change:
             self._update_mode.record_change()
+        elif self._watermark and self.problem is None and await self._inbox.is_accepting():
+            self._watermark.record(asked_ms, is_caught_up=not info.pending_update_count)
 
     async def _start(self, info: WebhookInfo) -> None:
         """Set the webhook at startup, even if it is already set: the secret may have changed."""

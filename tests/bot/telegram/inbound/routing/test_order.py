@@ -1,0 +1,321 @@
+"""Guesses, deadlines and pauses act in the order in which they were sent."""
+
+import re
+
+import pytest
+
+from bot.telegram.inbound.routing.inbox import Inbox
+from bot.telegram.inbound.routing.update_queue import UpdateQueue
+from engine.game.messages import Reason, Rejection, RoundOver
+from engine.game.model import Account
+from engine.service.core import ordering
+from engine.service.core.context import Services
+from engine.service.core.updates import group_of_chat
+from engine.service.core.watermark import Watermark, read_watermark_ms
+from engine.service.play.rounds import end_due_rounds
+from engine.store import rounds
+from testbed.fake_telegram import Chat, User
+from testbed.room import Room, score_all
+from testbed.waiting import wait_until
+from tests.bot.running import RunBot, choose_public_address
+from tests.bot.telegram.inbound.entry import (
+    build_crowd_updates,
+    build_tapped_guess,
+    build_updates,
+    handle_all,
+    is_paused,
+    open_inbox,
+)
+from tests.support.services import PassTime
+
+in_both_modes = pytest.mark.parametrize("update_mode", ["polling", "webhook"])
+# Telegram posts the button presses and the messages of a chat to a webhook independently.
+in_each_ordered_way = pytest.mark.parametrize(
+    ("update_mode", "way"),
+    [
+        ("polling", "typed"),
+        ("polling", "tapped"),
+        ("polling", "renamed"),
+        ("webhook", "typed"),
+        ("webhook", "renamed"),
+    ],
+)
+pytestmark = pytest.mark.usefixtures("no_chat_limits")
+
+
+@pytest.fixture(autouse=True)
+def patience(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a busy machine, handlers may take longer than a pause waits."""
+    monkeypatch.setattr(ordering, "FLOOD_WAIT_MS", 10_000)
+    monkeypatch.setattr("bot.telegram.inbound.receiving.webhook._CHECK_S", 0.05)
+
+
+async def send_code(playing: Room, chat: Chat, user: User, way: str = "typed") -> None:
+    if way == "tapped":
+        await build_tapped_guess(playing, chat, user)
+        return
+    if way == "renamed":
+        await playing.post(await playing.wrong(), Account(user.id, "Former name"))
+    await chat.send(user, await playing.secret())
+
+
+async def move_into_the_past(playing: Room, chat: Chat, *, sent_s: int, deadline_s: int) -> None:
+    """Pretend that the pending messages were sent, and the deadline passed, some seconds ago."""
+    for update in chat.telegram.updates._updates.values():
+        if "message" in update:
+            update["message"]["date"] -= sent_s
+    services = playing.services
+    deadline_ms = services.clock.now_ms() - deadline_s * 1_000
+    round_id = (await playing.round()).id
+    async with services.database.transaction() as sql:
+        await rounds.update(sql, round_id, deadline_ms=deadline_ms)
+
+
+async def read_winner(chat: Chat) -> str:
+    announcement = await chat.wait_for("cracked it")
+    return re.split("[\u2068\u2069]", announcement.text)[1]
+
+
+async def find_winner(playing: Room) -> str | None:
+    async def is_over() -> bool:
+        await score_all(playing.services)
+        return await playing.is_over()
+
+    await wait_until(is_over, "the round is over")
+    (over,) = await playing.messages(RoundOver)
+    return over.winner
+
+
+@in_each_ordered_way
+async def test_first_code_sent_during_downtime_wins(
+    playing: Room, group: Chat, run_bot: RunBot, ana: User, ben: User, *, update_mode: str, way: str
+) -> None:
+    await send_code(playing, group, ana, way)
+    await send_code(playing, group, ben)
+    async with run_bot(**choose_public_address(update_mode)):
+        assert await read_winner(group) == "Ana"
+
+
+async def test_typed_code_beats_a_later_tapped_copy(
+    playing: Room, group: Chat, run_bot: RunBot, ana: User, ben: User
+) -> None:
+    await send_code(playing, group, ana)
+    await send_code(playing, group, ben, "tapped")
+    async with run_bot():
+        assert await read_winner(group) == "Ana"
+
+
+async def test_win_waits_for_an_earlier_press_while_no_bot_handles_it(
+    inbox: Inbox, playing: Room, group: Chat, ana: User, ben: User, *, pass_time: PassTime
+) -> None:
+    presses = await build_tapped_guess(playing, group, ana)
+    await inbox.store([*presses, *build_updates(group, ben, await playing.secret())])
+    pass_time(60_000)
+    await score_all(playing.services)
+    assert not await playing.is_over()
+    await handle_all(playing.services, inbox)
+    assert await find_winner(playing) == "Ana"
+
+
+async def test_copy_is_not_stored_before_an_earlier_press(
+    inbox: Inbox,
+    playing: Room,
+    group: Chat,
+    ana: User,
+    ben: User,
+    *,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def crash(*_: object) -> None:
+        raise ConnectionError
+
+    monkeypatch.setattr(UpdateQueue, "enqueue", crash)
+    presses = await build_tapped_guess(playing, group, ana)
+    assert not await inbox.store([*presses, *build_updates(group, ben, await playing.secret())])
+    assert await playing.services.guesses.count_jobs() == 0
+
+
+async def test_win_does_not_wait_for_commands_or_later_guesses(
+    inbox: Inbox, playing: Room, group: Chat, ana: User, ben: User
+) -> None:
+    code = build_updates(group, ana, await playing.secret())
+    presses = await build_tapped_guess(playing, group, ben)
+    await inbox.store([*build_updates(group, ben, "/top"), *code, *presses])
+    await score_all(playing.services)
+    assert await playing.is_over()
+
+
+async def test_flood_delays_a_win_only_briefly(
+    inbox: Inbox, playing: Room, group: Chat, ben: User, *, pass_time: PassTime
+) -> None:
+    for _ in range(30):
+        await inbox.store(await build_tapped_guess(playing, group, group.telegram.user("Flooder")))
+    await inbox.store(build_updates(group, ben, await playing.secret()))
+    pass_time(ordering.FLOOD_WAIT_MS)
+    await score_all(playing.services)
+    assert await playing.is_over()
+
+
+async def test_drained_press_does_not_block_the_round(
+    inbox: Inbox, playing: Room, group: Chat, ana: User, ben: User
+) -> None:
+    presses = await build_tapped_guess(playing, group, ana)
+    await inbox.store([*presses, *build_updates(group, ben, await playing.secret())])
+    await score_all(playing.services)
+    await playing.services.updates.queues[0].drain(group_of_chat(group.id))
+    assert await find_winner(playing) == "Ben"
+
+
+# Deadlines
+
+
+@in_both_modes
+@pytest.mark.parametrize("way", ["typed", "renamed"])
+async def test_code_sent_before_a_deadline_during_downtime_wins(
+    playing: Room, group: Chat, run_bot: RunBot, ana: User, *, update_mode: str, way: str
+) -> None:
+    await Watermark(playing.services).start()
+    await send_code(playing, group, ana, way)
+    await move_into_the_past(playing, group, sent_s=90, deadline_s=60)
+    await end_due_rounds(playing.services)  # a worker keeps running
+    assert not await playing.is_over()
+    async with run_bot(**choose_public_address(update_mode)):
+        assert await read_winner(group) == "Ana"
+
+
+async def test_press_is_in_time_if_a_later_message_was(
+    playing: Room, group: Chat, run_bot: RunBot, ana: User, ben: User
+) -> None:
+    await send_code(playing, group, ana, "tapped")
+    await send_code(playing, group, ben)
+    await move_into_the_past(playing, group, sent_s=7_300, deadline_s=7_200)
+    async with run_bot():
+        assert await read_winner(group) == "Ana"
+
+
+@in_both_modes
+@pytest.mark.parametrize("way", ["typed", "tapped"])
+async def test_code_sent_after_the_deadline_does_not_win(
+    playing: Room, group: Chat, run_bot: RunBot, ana: User, *, update_mode: str, way: str
+) -> None:
+    await send_code(playing, group, ana, way)
+    await move_into_the_past(playing, group, sent_s=30, deadline_s=60)
+    async with run_bot(**choose_public_address(update_mode)):
+        await wait_until(playing.is_over, "the round has expired")
+    assert (await playing.round()).winner_id is None
+
+
+async def test_round_waits_for_a_queued_guess_that_was_sent_in_time(
+    inbox: Inbox, playing: Room, group: Chat, ana: User, *, pass_time: PassTime
+) -> None:
+    await playing.post(await playing.wrong(), Account(ana.id, "Former name"))
+    await score_all(playing.services)
+    code = build_updates(group, ana, await playing.secret())
+    pass_time(20 * 60_000)
+    await inbox.store(code)
+    await end_due_rounds(playing.services)
+    await handle_all(playing.services, inbox)
+    assert await find_winner(playing) == "Ana"
+
+
+async def test_round_ends_within_an_hour_if_no_bot_returns(
+    inbox: Inbox, playing: Room, group: Chat, ana: User, *, pass_time: PassTime
+) -> None:
+    services = playing.services
+    await Watermark(services).start()
+    await inbox.store(await build_tapped_guess(playing, group, ana))
+    code = build_updates(group, ana, await playing.secret())
+    await services.updates.queues[0].pause_queue()
+    pass_time((10 + 50) * 60_000)
+    await end_due_rounds(services)
+    assert not await playing.is_over()
+    pass_time(9 * 60_000)
+    await end_due_rounds(services)
+    assert await playing.is_over()
+
+    await services.updates.queues[0].resume_queue()
+    await inbox.store(code)
+    await handle_all(services, inbox)
+    assert [each.reason for each in await playing.messages(Rejection)] == [Reason.NO_ROUND]
+
+
+async def test_backlog_at_telegram_holds_the_watermark_back_unless_it_is_a_flood(
+    services: Services,
+) -> None:
+    async def has_advanced() -> bool:
+        return bool(await read_watermark_ms(services))
+
+    watermark = Watermark(services)
+    for at_ms in (100_000, 110_000, 115_000):
+        watermark.record(at_ms, is_caught_up=False)
+    await wait_until(has_advanced, "the watermark is saved")
+    assert await read_watermark_ms(services) == 115_000
+
+
+# Pauses
+
+
+@in_each_ordered_way
+async def test_code_entered_just_before_a_pause_wins(
+    playing: Room, group: Chat, run_bot: RunBot, ana: User, *, update_mode: str, way: str
+) -> None:
+    await send_code(playing, group, ana, way)
+    await group.send(group.owner, "/pause")
+    async with run_bot(**choose_public_address(update_mode)):
+        assert await read_winner(group) == "Ana"
+        await wait_until(lambda: is_paused(playing), "the room is paused")
+
+
+@in_each_ordered_way
+async def test_only_codes_entered_outside_a_pause_count(
+    playing: Room, group: Chat, run_bot: RunBot, ana: User, ben: User, *, update_mode: str, way: str
+) -> None:
+    await group.send(group.owner, "/pause")
+    await send_code(playing, group, ben, way)
+    await group.send(group.owner, "/resume")
+    await send_code(playing, group, ana, way)
+    async with run_bot(**choose_public_address(update_mode)):
+        assert await read_winner(group) == "Ana"
+
+
+async def test_code_waits_for_a_resume_that_another_process_has_queued(
+    inbox: Inbox, playing: Room, group: Chat, ana: User
+) -> None:
+    services = playing.services
+    await playing.post("/pause")
+    async with open_inbox(services, group.telegram) as other:
+        await other.store(build_updates(group, group.owner, "/resume"))
+    await inbox.store(build_updates(group, ana, await playing.secret()))
+    await handle_all(services, inbox)
+    assert await find_winner(playing) == "Ana"
+
+
+@in_both_modes
+async def test_pause_that_closely_follows_newgame_pauses_the_new_round(
+    services: Services, group: Chat, run_bot: RunBot, update_mode: str
+) -> None:
+    await group.send(group.owner, "/newgame")
+    await group.send(group.owner, "/pause")
+    room = Room(services, group.id)
+    async with run_bot(**choose_public_address(update_mode)):
+        await wait_until(lambda: is_paused(room), "the room is paused")
+    assert (await room.round()).is_timer_paused
+
+
+async def test_newgame_that_closely_follows_resume_starts_a_round(
+    services: Services, inbox: Inbox, group: Chat
+) -> None:
+    room = Room(services, group.id)
+    await room.post("/pause 5")
+    commands = [build_updates(group, group.owner, text)[0] for text in ("/resume", "/newgame")]
+    await inbox.store(commands)
+    await handle_all(services, inbox)
+    assert not await room.is_over()
+
+
+async def test_flood_after_a_pending_pause_mostly_stays_on_the_fast_path(
+    inbox: Inbox, playing: Room, group: Chat
+) -> None:
+    await inbox.store(build_updates(group, group.owner, "/pause"))
+    await inbox.store(build_crowd_updates(group, await playing.wrong(), people=20, each=20))
+    assert await playing.services.guesses.count_jobs() > 250
