@@ -3,7 +3,8 @@
 After each round, it checks that no guess was lost or counted twice and that replies were delivered.
 Every open round must have a board, and every ended round a round-over message, unless it was
 stopped and a newer one has started. After a sequence of /pause and /resume commands, each room must
-be in the state set by the last admin command. Exits with status 1 on any violation.
+be in the state set by the last admin command. In a race, the winner must be whoever sent the code
+first. Exits with status 1 on any violation.
 """
 
 import argparse
@@ -38,6 +39,8 @@ async def run(troubles: Sequence[str], seed: str, *, is_polling: bool) -> list[O
             for trouble in troubles:
                 if trouble == "pause":
                     outcome = await chaos.pause_and_resume()
+                elif trouble == "race":
+                    outcome = await chaos.race()
                 else:
                     outcome = await chaos.play(trouble)
                 bugs = find_bugs(read_logs(installation.home))
@@ -56,6 +59,8 @@ def _report(outcome: Outcome) -> None:
     )
     if outcome.commands:
         counts = f"{outcome.commands} commands"
+    elif not outcome.guesses:
+        counts = f"{len(outcome.breaches)} violations"
     sys.stdout.write(f"{outcome.what}: {counts}\n")
     sys.stdout.writelines(f"  {breach}\n" for breach in outcome.breaches)
     sys.stdout.flush()
@@ -82,6 +87,8 @@ def main() -> int:
     by_polling = ["kill"] * kills + ["strand", "stop", "cut"] * others
     outcomes = uvloop.run(run(by_webhook, f"{options.seed} posts", is_polling=False))
     outcomes += uvloop.run(run(by_polling, f"{options.seed} polls", is_polling=True))
+    for is_polling in (False, True):  # races run alone, because the other rounds count all guesses
+        outcomes += uvloop.run(run(["race"] * kills, options.seed, is_polling=is_polling))
     breaches = sum(len(outcome.breaches) for outcome in outcomes)
     guesses = sum(outcome.guesses for outcome in outcomes)
     commands = sum(outcome.commands for outcome in outcomes)
