@@ -34,6 +34,7 @@ from engine.ids import RoundId
 from engine.service.admin import access, languages
 from engine.service.core import directory
 from engine.service.core.context import Outcome, Services
+from engine.service.core.deleted import AccountDeletedError
 from engine.service.core.ordering import SENT, STAMP
 from engine.service.core.requests import Request
 from engine.service.daily.groups import join_group
@@ -198,7 +199,7 @@ class PressHandler:
         button = find_button(text)
         if button is Button.OPENS_DAILY and not request.location.is_private:
             await access.check_access(self._services, request)
-            await self._join_group_soon(request.location, to_account(query.from_user))
+            await self._join_group_soon(request, to_account(query.from_user))
             return Toast(url=links.link_daily(self._bot.link), may_follow_missed_score=False)
         if button is Button.SHOWS_RULES:
             rules = await read_rules(self._services, request)
@@ -227,33 +228,34 @@ class PressHandler:
         room = await self._find_room(action)
         return room is not None and room.tg_chat_id != message.chat.id
 
-    async def _join_group_soon(self, location: ChatLocation, account: Account) -> None:
+    async def _join_group_soon(self, request: Request, account: Account) -> None:
         """Add the player to the group's daily standings, waiting up to ``HANDLER_TIMEOUT_S``.
 
         Finishing before the puzzle opens ensures that the result counts, and lets a failed join be
         retried. If Telegram is slow, the join runs in the background so that it doesn't block other
         button presses in the chat.
         """
-        joining = self._join_group(location, account)
-        if location.tg_chat_id in self._slow_chats:
+        tg_chat_id = request.location.tg_chat_id
+        joining = self._join_group(request, account)
+        if tg_chat_id in self._slow_chats:
             self._services.background.spawn(joining)
         elif not await self._services.background.run_or_detach(joining, HANDLER_TIMEOUT_S):
-            self._slow_chats[location.tg_chat_id] = None
+            self._slow_chats[tg_chat_id] = None
 
-    async def _join_group(self, location: ChatLocation, account: Account) -> None:
+    async def _join_group(self, request: Request, account: Account) -> None:
         """Add a user to the group's daily standings, unless Telegram reports a non-member.
 
         The check is needed because non-members can press buttons in a public group. If the lookup
         fails, the user is added unverified. A user who exceeds the lookup quota is skipped, even if
         they are a member.
         """
-        room = await directory.register_room(self._services, location)
-        with suppress(QuotaExceededError):
+        room = await directory.register_room(self._services, request.location)
+        with suppress(QuotaExceededError, AccountDeletedError):
             membership = await self._members.check(
                 room.chat_id, room.tg_chat_id, account.tg_user_id
             )
             if membership is not Membership.NOT_MEMBER:
-                await join_group(self._services, location, account)
+                await join_group(self._services, request.location, account, request.received_ms)
 
     async def _find_open_round(self, request: Request, round_id: RoundId) -> Round | None:
         """Return the round with this ID, or None if it has ended or belongs to another room."""
