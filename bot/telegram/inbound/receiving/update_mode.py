@@ -26,7 +26,8 @@ PATH: Final = "/telegram"
 _LEASE_MS: Final = 30_000
 _TRIAL_POLL_S: Final = 1
 """Timeout of a probe poll, long enough for an interrupted poller to reconnect."""
-_MAX_TRIAL_POLLS: Final = 3
+_MAX_TRIAL_POLLS: Final = 10
+"""How often the probe is repeated while it is unclear why updates vanish."""
 _STARTUP_WAIT_S: Final = 60
 """How long to wait for the probes of other processes. Telegram can delay each by three seconds."""
 _MAX_CHANGES: Final = 2
@@ -127,33 +128,66 @@ class UpdateMode:
 
     async def _reject_other_poller(self) -> None:
         """Raise ``OtherPollerError`` if another program is polling."""
-        if not await self._detect_conflict():
+        if not await self._detect_poller():
             return
-        # If one of our own processes has stalled, its last poll may have caused that conflict.
-        if not await self.has_other_bots() or await self._detect_conflict():
+        # If one of our own processes has stalled, the probe may have noticed its last poll.
+        if not await self.has_other_bots() or await self._detect_poller():
             raise OtherPollerError
 
-    async def _detect_conflict(self) -> bool:
-        """Probe with getUpdates. Return True if it is interrupted although we hold the lock.
+    async def _detect_poller(self) -> bool:
+        """Return whether somebody else polls although we hold the lock.
 
-        Our request interrupts the other poller, whose next request then interrupts ours with a
-        conflict error. A slow poller may reconnect too late to be detected here, in which case one
-        of the two processes exits later.
+        A slow poller may reconnect too late to be detected here, in which case one of the two
+        processes exits later.
         """
-        fields = {"limit": 1, "timeout": _TRIAL_POLL_S}
         try:
-            for _ in range(_MAX_TRIAL_POLLS):  # a pending update makes the probe return early
-                if not await self._probe_lock.is_held():
-                    break
-                if not await self._bot.do_api_request("getupdates", fields):
-                    break
+            is_polled = await self._probe()
         except Conflict as error:
-            if is_other_poller(error):
-                return await self._probe_lock.is_held(force_check=True)
-            raise  # a webhook was just set, which the retry will detect
+            if not is_other_poller(error):
+                raise  # a webhook was just set, which the retry will detect
+            is_polled = True
         except NetworkError:
-            pass  # start anyway, so that the health checks can report failing polls
+            return False  # start anyway, so that the health checks can report failing polls
+        return is_polled and await self._probe_lock.is_held(force_check=True)
+
+    async def _probe(self) -> bool:
+        """Poll without acknowledging anything. Return whether somebody else acknowledges updates.
+
+        Updates also vanish when they expire, so only one that arrived during the probe is proof.
+
+        Raises:
+            Conflict: If no update is pending. Our request then interrupts the other poller, whose
+                next request interrupts ours.
+        """
+        old_count = await self._count_pending()
+        oldest_id = await self._poll_oldest_id()
+        if oldest_id is None:
+            return False
+        first_new_id = oldest_id + old_count  # update IDs are consecutive
+        for _ in range(_MAX_TRIAL_POLLS):
+            await asyncio.sleep(_TRIAL_POLL_S)
+            # Avoid another poll if we can, because two conflicts stop a bot that has just started.
+            if not old_count and not await self._count_pending():
+                return True
+            previous_id = oldest_id
+            oldest_id = await self._poll_oldest_id()
+            if oldest_id is None or oldest_id == previous_id:
+                break
+            if oldest_id > first_new_id:
+                return True
         return False
+
+    async def _poll_oldest_id(self) -> int | None:
+        """Return the oldest pending update ID, or None if there is none or we lost the lock."""
+        if not await self._probe_lock.is_held():
+            return None
+        fields = {"limit": 1, "timeout": _TRIAL_POLL_S}
+        pending = await self._bot.do_api_request("getupdates", fields)
+        return int(pending[0]["update_id"]) if pending else None
+
+    async def _count_pending(self) -> int:
+        info = await self._bot.get_webhook_info()
+        return info.pending_update_count
 
     async def needs_change(self, current_url: str) -> bool:
         """Return whether this process should set or delete the webhook, given the current URL.

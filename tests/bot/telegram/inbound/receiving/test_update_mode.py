@@ -15,11 +15,13 @@ from redis.asyncio import Redis
 from telegram import Bot
 
 from bot.cli.process import serve_telegram
-from bot.errors import ProgramError
+from bot.errors import OtherPollerError, ProgramError
+from bot.telegram.client.api import Json
 from bot.telegram.inbound.receiving import poller_election
 from bot.telegram.inbound.receiving.update_mode import UpdateMode
 from bot.telegram.inbound.receiving.webhook import Webhook
 from engine import redis_keys
+from engine.retries import is_set_within
 from engine.service.core.context import Services
 from testbed.fake_telegram import Call, Chat, FakeTelegram, Fault
 from testbed.http_client import open_http
@@ -313,3 +315,46 @@ async def test_polling_standby_serves_mini_app_and_webhook_requests_meant_for_it
             await wait_for_mode(group.telegram, peer)
             await assert_answers(group)
             assert "<title>Codemojex" in (await http.get(address["public_url"])).text
+
+
+@pytest.mark.parametrize("round_trip_ms", [0, 100])
+async def test_startup_check_detects_a_poller_that_is_receiving_updates(
+    run_bot: RunBot,
+    services: Services,
+    other_program: Bot,
+    group: Chat,
+    monkeypatch: pytest.MonkeyPatch,
+    round_trip_ms: int,
+) -> None:
+    async def keep_talking(stop: asyncio.Event) -> None:
+        while not await is_set_within(stop, 0.03):
+            await group.send(group.owner, "Hello")
+
+    monkeypatch.setattr(poller_election, "_NEWCOMER_S", 0)
+    async with run_bot(), running(keep_talking):
+        await assert_answers(group)
+        group.telegram.round_trip_ms = round_trip_ms
+        monkeypatch.setattr(f"{UpdateMode.__module__}._TRIAL_POLL_S", 2)
+        newcomer = build_update_mode(make_settings(group.telegram), services, other_program)
+        with pytest.raises(OtherPollerError):
+            await newcomer.reject_other_receiver(asyncio.Event())
+        await assert_answers(group)
+
+
+@pytest.mark.usefixtures("run_bot")  # shortens the probe
+@pytest.mark.parametrize("pending_count", [1, 3, 20])
+async def test_startup_check_passes_while_pending_updates_expire(
+    services: Services, other_program: Bot, group: Chat, pending_count: int
+) -> None:
+    updates = group.telegram.updates
+    for _ in range(pending_count):
+        await group.send(group.owner, "/rules")
+
+    def expire(polled: list[Json], _limit: int) -> None:
+        for update in polled:
+            updates.acknowledge(update)
+
+    updates.on_poll = expire
+    mode = build_update_mode(make_settings(group.telegram), services, other_program)
+    await mode.reject_other_receiver(asyncio.Event())
+    assert len(updates) < pending_count
