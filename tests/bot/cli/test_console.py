@@ -13,7 +13,7 @@ from testbed.http_client import open_http
 from testbed.ports import is_listening, reserve_port
 from testbed.waiting import TIMEOUT_S, wait_until
 from tests.bot.cli import program
-from tests.bot.running import RunBot
+from tests.bot.running import HOME, RunBot, open_home
 from tests.bot.web.console.client import SETTINGS, make_token, serve_console
 
 
@@ -76,3 +76,40 @@ async def test_revoke_invalidates_existing_links_sessions_and_streams_but_not_ne
         assert (await client.post("run")).status_code == 401
         await client.get("session", headers={"authorization": f"Bearer {make_token()}"})
         assert (await client.get("")).status_code == 200
+
+
+async def test_link_revoked_after_a_backup_stays_revoked_after_restoring_it(
+    program_server: Popen[str], tmp_path: Path
+) -> None:
+    async def codemojex(*arguments: str) -> None:
+        done = await program.run(program_server, tmp_path, {}, *arguments)
+        assert done.code == 0, done.error
+
+    leaked = make_token()
+    async with open_home(tmp_path / HOME):
+        await codemojex("backup", "game.zip")
+        await codemojex("console", "--revoke")
+    (tmp_path / HOME).rename(tmp_path / "newer")
+    await codemojex("restore", "game.zip")
+    async with open_home(tmp_path / HOME) as services:
+        assert not await can_sign_in(services, leaked)
+        assert await can_sign_in(services, make_token())
+
+
+async def test_last_step_of_restoring_external_servers_revokes_links(
+    program_server: Popen[str],
+    services: Services,
+    redis_url: str,
+    migrated_database_url: str,
+    tmp_path: Path,
+) -> None:
+    leaked = make_token()
+    environment = {"REDIS_URL": redis_url, "DATABASE_URL": migrated_database_url}
+    await program.run(program_server, tmp_path, environment, "renew-boards")
+    assert not await can_sign_in(services, leaked)
+
+
+async def can_sign_in(services: Services, token: str) -> bool:
+    async with serve_console(services) as address, open_http(base_url=address) as client:
+        response = await client.get("session", headers={"authorization": f"Bearer {token}"})
+    return response.is_success
