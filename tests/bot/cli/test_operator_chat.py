@@ -74,6 +74,7 @@ async def test_crash_loop_raises_only_one_alert(
     environment["DATABASE_URL"] = "postgresql://bot:hunter2@127.0.0.1:1/game"
     if record == "in Redis":
         environment |= {"REDIS_URL": redis_url, "CODEMOJEX_DATA_DIR": "/dev/null/read-only"}
+        environment["CODEMOJEX_REDIS_MAY_LOSE_GUESSES"] = "true"
     else:
         environment["REDIS_URL"] = "redis://127.0.0.1:1"
     telegram.faults.append(Fault("sendMessage", status=502))
