@@ -15,7 +15,7 @@ from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile
 
 from bot.errors import ProgramError
 from bot.runtime import redis_dump, valkey
-from bot.runtime.startup import SQLITE_FILE, connect_database
+from bot.runtime.startup import SQLITE_FILE
 from bot.settings import Settings
 from engine.lanes.clients import connect
 from engine.store.sqlite import find_corruption
@@ -58,7 +58,6 @@ def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) 
 
     Raises:
         ProgramError: If the database is corrupt.
-        WrongSchemaError: If it is too old, because no version could restore that backup.
     """
     original = settings.data_dir / SQLITE_FILE
     corruption = find_corruption(original)
@@ -67,7 +66,6 @@ def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) 
             f"backup failed: {original} is damaged ({corruption}); keep your existing backups and "
             "restore the latest one"
         )
-    asyncio.run(_reject_old_schema(original))
     # Save the queue first. Scoring moves guesses from the queue to the database, so the opposite
     # order could miss a guess in both copies.
     job_count = _save_keys(settings, redis_url, folder)
@@ -84,11 +82,6 @@ def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) 
         output.flush()
         os.fsync(output.fileno())
     return file
-
-
-async def _reject_old_schema(file: Path) -> None:
-    async with connect_database(f"sqlite:///{file}"):
-        pass  # connecting checks the revision
 
 
 def _save_keys(settings: Settings, redis_url: str, folder: Path) -> int:
@@ -139,14 +132,12 @@ def unpack(file: Path, folder: Path) -> Unpacked:
 
 
 def _extract(archive: ZipFile, folder: Path) -> Unpacked:
-    names = archive.namelist()
-    predates_manifests = SQLITE_FILE in names and _MANIFEST not in names
-    manifest = {} if predates_manifests else json.loads(archive.read(_MANIFEST))
-    if predates_manifests or _parse_version(manifest["version"]) < [0, 13]:
+    if "valkey.rdb" in archive.namelist():  # Valkey would load this snapshot unchecked
         raise ProgramError(
-            f"{archive.filename} is from before Codemojex 0.13.0; upgrade it with 0.15.0 first, by "
-            "restoring it there and making a new backup"
+            f"{archive.filename} has the backup format of Codemojex 0.5 and older; restore it with "
+            "0.12.0 first, and make a new backup"
         )
+    manifest = json.loads(archive.read(_MANIFEST))
     if _parse_version(manifest["version"]) > _parse_version(version("codemojex")):
         raise ProgramError(
             f"{archive.filename} was created by Codemojex {manifest['version']}, which is newer "

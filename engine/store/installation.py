@@ -21,7 +21,11 @@ class Installation:
     tg_bot_id: int
 
 
-_SELECT_IDENTITY: Final = sa.select(installation.c.id, installation.c.tg_bot_id)
+_SELECT_IDENTITY: Final = sa.text(
+    "WITH renamed (singleton, id, tg_bot_id) AS (SELECT * FROM installation) "
+    "SELECT id, tg_bot_id FROM renamed"
+).columns(installation.c.id, installation.c.tg_bot_id)
+"""Selects columns by position, because it runs before migration 0016 has renamed one of them."""
 
 
 async def find(sql: Connection) -> Installation | None:

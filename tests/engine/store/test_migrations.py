@@ -7,8 +7,6 @@ from alembic.autogenerate import compare_metadata
 from alembic.runtime.migration import MigrationContext
 from sqlalchemy import Connection, text
 
-from bot.runtime.startup import open_database
-from bot.settings import load_settings
 from engine.store.database import Database
 from engine.store.tables import metadata
 from engine.store.urls import parse_database_url
@@ -63,20 +61,6 @@ async def test_migrated_indexes_and_constraints_match_a_new_schema(database_url:
         await sql.run_sync(metadata.create_all)
         assert migrated == await sql.run_sync(describe)
     await database.close()
-
-
-@pytest.mark.parametrize("revision", ["0015", "20261229_marks"])
-async def test_database_from_before_0_13_is_rejected_with_advice(
-    database_url: str, revision: str
-) -> None:
-    database = Database(database_url)
-    async with database.transaction() as sql:
-        await sql.execute(text(f"CREATE TABLE alembic_version AS SELECT '{revision}' version_num"))
-        await sql.execute(text("CREATE TABLE installation (id TEXT, bot_ref BIGINT)"))
-    await database.close()
-    with pytest.raises(WrongSchemaError, match=r"upgrade it with 0\.15\.0 first"):
-        async with open_database(load_settings(), database_url, is_migrating=True):
-            pass
 
 
 async def test_schema_version_mismatch_is_reported_and_changes_nothing(database_url: str) -> None:

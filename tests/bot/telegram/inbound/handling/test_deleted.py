@@ -92,7 +92,7 @@ async def test_deletion_during_slow_membership_check_stays_done(
     "text", ["/today", "/newgame", "/help", "/settings Asia/Tokyo", "🍎🍌🍇🍓"]
 )
 async def test_private_message_from_before_deletion_is_dropped(
-    room: Room, handle: Handle, telegram: FakeTelegram, ben: User, pass_time: PassTime, text: str
+    room: Room, handle: Handle, telegram: FakeTelegram, ben: User, pass_time: PassTime, *, text: str
 ) -> None:
     (update,) = build_updates(telegram.private(ben), ben, text)
     message = receive(room.services, update)

@@ -324,6 +324,7 @@ async def test_startup_check_detects_a_poller_that_is_receiving_updates(
     other_program: Bot,
     group: Chat,
     monkeypatch: pytest.MonkeyPatch,
+    *,
     round_trip_ms: int,
 ) -> None:
     async def keep_talking(stop: asyncio.Event) -> None:

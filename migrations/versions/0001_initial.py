@@ -1,11 +1,11 @@
-"""Create the schema of version 0.13.0."""
+"""Create the initial schema, as of version 0.1."""
 
 from functools import partial
 
 import sqlalchemy as sa
 from alembic import op
 
-revision = "0016"  # the last of the 16 migrations that this one replaced
+revision = "20261228_installation"  # must match the revision stored by version 0.1
 down_revision = None
 
 _ID = sa.String(14).with_variant(sa.String(14, collation="C"), "postgresql")
@@ -26,6 +26,7 @@ def upgrade() -> None:
     _create_rounds()
     _create_guesses()
     _create_dailies()
+    _create_totals()
     _create_bookkeeping()
 
 
@@ -45,7 +46,7 @@ def _create_chats() -> None:
     op.create_table(
         "chats",
         _id("id", primary_key=True),
-        _big("tg_chat_id", unique=True),
+        _big("chat_ref", unique=True),
         _flag("is_private"),
         _text("title"),
         _flag("is_unreachable"),
@@ -54,27 +55,25 @@ def _create_chats() -> None:
         sa.Column("time_zone", sa.String(64), nullable=False, server_default="UTC"),
         sa.Column("digest_hour", sa.Integer, server_default="9"),
         _big("digest_ms", nullable=True),
-        _big("only_thread_id", nullable=True),
+        _big("only_thread", nullable=True),
         _number("digest_day", server_default="0"),
         _flag("has_topics", server_default=sa.false()),
         _flag("only_admins_start", server_default=sa.false()),
         _flag("paused_by_chat", server_default=sa.false()),
         sa.Column("default_size", sa.String(16)),
-        _id("paused_by_id", nullable=True),
+        _id("paused_by", nullable=True),
         _big("pause_ends_ms", nullable=True),
-        _flag("is_language_chosen", server_default=sa.false()),
-        _flag("is_zone_chosen", server_default=sa.false()),
-        _partial_index("ix_chats_pause", "pause_ends_ms", where="pause_ends_ms IS NOT NULL"),
         _partial_index("ix_chats_digest_ms", "digest_ms", where="digest_ms IS NOT NULL"),
+        _partial_index("ix_chats_pause", "pause_ends_ms", where="pause_ends_ms IS NOT NULL"),
     )
     op.create_table(
         "former_chats",
-        _big("tg_chat_id", primary_key=True, autoincrement=False),
-        _id("chat_id", sa.ForeignKey("chats.id"), index=True),
+        _big("chat_ref", primary_key=True, autoincrement=False),
+        _id("chat", sa.ForeignKey("chats.id"), index=True),
     )
     op.create_table(
         "bans",
-        _id("chat_id", sa.ForeignKey("chats.id"), primary_key=True),
+        _id("chat", sa.ForeignKey("chats.id"), primary_key=True),
         sa.Column("account_hash", sa.String(32), primary_key=True, index=True),
         sa.Column("reason", sa.String(16), primary_key=True),
         _text("name", nullable=True),
@@ -82,16 +81,15 @@ def _create_chats() -> None:
         _big("ends_ms", nullable=True, index=True),
     )
     op.create_table(
-        "outbox_messages",
+        "outbox",
         _id("id", primary_key=True),
-        _id("chat_id", sa.ForeignKey("chats.id"), index=True),
-        _big("thread_id"),
+        _id("chat", sa.ForeignKey("chats.id"), index=True),
+        _big("thread"),
         _text("body"),
-        _big("reply_to_id", nullable=True),
+        _big("reply_to", nullable=True),
         _big("created_ms"),
         _flag("is_capped", server_default=sa.false()),
-        _big("received_ms", nullable=True),
-        _partial_index("ix_outbox_messages_capped", "chat_id", where="is_capped"),
+        _partial_index("ix_outbox_capped", "chat", where="is_capped"),
     )
 
 
@@ -100,20 +98,20 @@ def _create_rooms() -> None:
     op.create_table(
         "rooms",
         _id("id", primary_key=True),
-        _id("chat_id", sa.ForeignKey("chats.id")),
-        _big("thread_id"),
+        _id("chat", sa.ForeignKey("chats.id")),
+        _big("thread"),
         _flag("paused_by_chat"),
         _flag("paused_by_operator"),
         sa.Column("plan", sa.String(32), sa.ForeignKey("plans.name")),
-        _big("board_message_id", nullable=True),
+        _big("board_message", nullable=True),
         _big("board_sent_ms"),
         *_limits(),
-        _id("paused_by_id", nullable=True),
+        _number("streak_days", server_default="0"),
+        _big("last_opened_ms", server_default="0"),
+        _id("paused_by", nullable=True),
         _big("pause_ends_ms", nullable=True),
-        _id("board_round_id", nullable=True),
-        _big("channel_post_id", nullable=True),
+        sa.UniqueConstraint("chat", "thread"),
         _partial_index("ix_rooms_pause", "pause_ends_ms", where="pause_ends_ms IS NOT NULL"),
-        sa.UniqueConstraint("chat_id", "thread_id"),
     )
     op.create_table("global_pause", _big("since_ms", primary_key=True, autoincrement=False))
     op.create_table("deleted_rooms", _id("id", primary_key=True))
@@ -123,27 +121,19 @@ def _create_players() -> None:
     op.create_table(
         "players",
         _id("id", primary_key=True),
-        _big("tg_user_id", unique=True),
+        _big("account_ref", unique=True),
         _text("name"),
+        sa.Column("language", sa.String(8)),
         sa.Column("chosen_zone", sa.String(64)),
         sa.Column("reported_zone", sa.String(64)),
     )
     op.create_table(
         "deletions",
-        _id("player_id", sa.ForeignKey("players.id"), primary_key=True),
-        _id("successor_id", sa.ForeignKey("players.id"), index=True),
-        _id("private_chat_id", sa.ForeignKey("chats.id"), nullable=True, index=True),
+        _id("player", sa.ForeignKey("players.id"), primary_key=True),
+        _id("successor", sa.ForeignKey("players.id"), index=True),
+        _id("private_chat", sa.ForeignKey("chats.id"), nullable=True, index=True),
         _big("asked_ms"),
-        _big("tg_user_id", nullable=True, index=True),
-    )
-    op.create_table(
-        "leaderboards",
-        _id("player_id", sa.ForeignKey("players.id", ondelete="CASCADE"), primary_key=True),
-        _id("chat_id", sa.ForeignKey("chats.id", ondelete="CASCADE"), primary_key=True),
-        _number("week", primary_key=True),
-        _number("wins"),
-        _number("stars", server_default="0"),
-        sa.Index("ix_leaderboards_best", "chat_id", "week", sa.text("stars DESC"), "player_id"),
+        _big("account_ref", nullable=True, index=True),
     )
 
 
@@ -151,7 +141,7 @@ def _create_rounds() -> None:
     op.create_table(
         "rounds",
         _id("id", primary_key=True),
-        _id("room_id", sa.ForeignKey("rooms.id")),
+        _id("room", sa.ForeignKey("rooms.id")),
         _number("number"),
         sa.Column("size", sa.String(16), nullable=False),
         sa.Column("theme", sa.String(16), nullable=False),
@@ -163,77 +153,62 @@ def _create_rounds() -> None:
         _number("minutes"),
         _big("deadline_ms", nullable=True),
         _big("remaining_ms"),
-        _big("opener_tg_user_id", nullable=True),
+        _big("opened_by", nullable=True),
         _flag("is_ended_early"),
-        _big("ended_ms", nullable=True),
+        _number("best_points"),
+        _big("over_ms", nullable=True),
         _number("guess_count"),
-        _id("winner_id", sa.ForeignKey("players.id"), nullable=True),
+        _id("winner", sa.ForeignKey("players.id"), nullable=True),
         _number("player_count", server_default="0"),
-        _text("ruled_out", server_default=""),
-        _number("misses", server_default="0"),
+        _text("hints", server_default=""),
+        _big("hinted_ms", server_default="0"),
+        _number("stuck_guesses", server_default="0"),
         sa.Column("day", sa.Integer),
-        _big("total_paused_ms", server_default="0"),
-        _text("best_guess", server_default=""),
-        _text("marked", server_default=""),
-        sa.UniqueConstraint("room_id", "number"),
-        _partial_index(
-            "ix_rounds_opener_tg_user_id",
-            "opener_tg_user_id",
-            where="opener_tg_user_id IS NOT NULL",
-        ),
-        _partial_index("uq_rounds_open_room", "room_id", where="ended_ms IS NULL", unique=True),
-        _partial_index("ix_rounds_open_deadline_ms", "deadline_ms", where="ended_ms IS NULL"),
-        _partial_index(
-            "uq_rounds_room_id_day", "room_id", "day", where="day IS NOT NULL", unique=True
-        ),
-        _partial_index("ix_rounds_winner_id", "winner_id", where="winner_id IS NOT NULL"),
+        _big("paused_ms", server_default="0"),
+        sa.UniqueConstraint("room", "number"),
+        _partial_index("ix_rounds_open_deadline_ms", "deadline_ms", where="over_ms IS NULL"),
+        _partial_index("uq_rounds_open_room", "room", where="over_ms IS NULL", unique=True),
+        _partial_index("uq_rounds_room_day", "room", "day", where="day IS NOT NULL", unique=True),
+        _partial_index("ix_rounds_winner", "winner", where="winner IS NOT NULL"),
+        _partial_index("ix_rounds_opened_by", "opened_by", where="opened_by IS NOT NULL"),
     )
 
 
 def _create_guesses() -> None:
+    best_first = ("round", "is_probe", "points DESC", "seq")
     op.create_table(
         "guesses",
-        _id("job_id", primary_key=True),
-        _id("round_id", sa.ForeignKey("rounds.id")),
-        _id("player_id", sa.ForeignKey("players.id")),
-        _text("emoji_ids"),
+        _id("job", primary_key=True),
+        _id("round", sa.ForeignKey("rounds.id")),
+        _id("player", sa.ForeignKey("players.id")),
+        _text("codes"),
         _number("points"),
         _big("seq"),
         _flag("is_counted"),
-        _text("request_id", type_=_REQUEST_ID, unique=True),
+        _text("source", type_=_REQUEST_ID, unique=True),
         _flag("is_probe", server_default=sa.false()),
         _flag("is_repeated", server_default=sa.false()),
-        sa.Index(None, "round_id", "seq"),
-        sa.Index(
-            "ix_guesses_best_of_player",
-            "player_id",
-            "round_id",
-            "is_probe",
-            sa.text("points DESC"),
-            "seq",
-        ),
-        _partial_index("ix_guesses_emoji_ids", "round_id", "emoji_ids", where=_IS_FIRST),
-        _partial_index(
-            "ix_guesses_best", "round_id", "is_probe", "points DESC", "seq", where=_IS_FIRST
-        ),
+        sa.Index("ix_guesses_round_seq", "round", "seq"),
+        sa.Index("ix_guesses_best_of_player", "player", *map(sa.text, best_first)),
+        _partial_index("ix_guesses_codes", "round", "codes", where=_IS_FIRST),
+        _partial_index("ix_guesses_best", *best_first, where=_IS_FIRST),
     )
     op.create_table(
         "standings",
-        _id("round_id", sa.ForeignKey("rounds.id"), primary_key=True),
-        _id("player_id", sa.ForeignKey("players.id"), primary_key=True),
+        _id("round", sa.ForeignKey("rounds.id"), primary_key=True),
+        _id("player", sa.ForeignKey("players.id"), primary_key=True, index=True),
         _number("guess_count"),
         _number("best_points"),
         _big("first_seq"),
-        sa.Column("last_seq", sa.BigInteger, nullable=False, server_default="0"),
-        sa.Index(None, "player_id"),
-        sa.Index("ix_standings_best", "round_id", sa.text("best_points DESC"), "first_seq"),
+        _flag("wants_end", server_default=sa.false()),
+        sa.Index("ix_standings_best", "round", sa.text("best_points DESC"), "first_seq"),
     )
 
 
 def _create_dailies() -> None:
     op.create_table(
         "dailies",
-        sa.Column("day", sa.Integer, primary_key=True, autoincrement=False),
+        _number("day", primary_key=True, autoincrement=False),
         sa.Column("theme", sa.String(16), nullable=False),
         _text("keyboard"),
         _text("secret"),
@@ -242,33 +217,58 @@ def _create_dailies() -> None:
     )
     op.create_table(
         "daily_results",
-        _id("player_id", sa.ForeignKey("players.id"), primary_key=True),
-        sa.Column("day", sa.Integer, sa.ForeignKey("dailies.day"), primary_key=True),
+        _id("player", sa.ForeignKey("players.id"), primary_key=True),
+        _number("day", sa.ForeignKey("dailies.day"), primary_key=True),
         _flag("is_solved"),
         _number("guess_count"),
         _big("finished_ms"),
     )
     op.create_table(
         "daily_members",
-        _id("chat_id", sa.ForeignKey("chats.id"), primary_key=True),
-        _id("player_id", sa.ForeignKey("players.id"), primary_key=True, index=True),
-        _id("room_id", sa.ForeignKey("rooms.id"), index=True),
+        _id("chat", sa.ForeignKey("chats.id"), primary_key=True),
+        _id("player", sa.ForeignKey("players.id"), primary_key=True, index=True),
+        _id("room", sa.ForeignKey("rooms.id"), index=True),
         _big("opened_ms"),
-        _big("renewed_ms", server_default="0"),
     )
     op.create_table(
         "group_results",
-        _id("chat_id", sa.ForeignKey("chats.id"), primary_key=True),
-        sa.Column("day", sa.Integer, sa.ForeignKey("dailies.day"), primary_key=True),
-        _id("player_id", sa.ForeignKey("players.id"), primary_key=True),
-        sa.Index(None, "player_id"),
+        _id("chat", sa.ForeignKey("chats.id"), primary_key=True),
+        _number("day", sa.ForeignKey("dailies.day"), primary_key=True),
+        _id("player", sa.ForeignKey("players.id"), primary_key=True, index=True),
+    )
+
+
+def _create_totals() -> None:
+    op.create_table(
+        "player_records",
+        _id("player", sa.ForeignKey("players.id", ondelete="CASCADE"), primary_key=True),
+        _id("room", sa.ForeignKey("rooms.id", ondelete="CASCADE"), primary_key=True, index=True),
+        _number("played"),
+        _number("won"),
+        _number("in_a_row"),
+    )
+    op.create_table(
+        "room_records",
+        _id("room", sa.ForeignKey("rooms.id", ondelete="CASCADE"), primary_key=True),
+        sa.Column("size", sa.String(16), primary_key=True),
+        _number("played"),
+        _big("shortest_ms", nullable=True),
+        _number("fewest_guesses", nullable=True),
+    )
+    op.create_table(
+        "leaderboards",
+        _id("player", sa.ForeignKey("players.id", ondelete="CASCADE"), primary_key=True),
+        _id("room", sa.ForeignKey("rooms.id", ondelete="CASCADE"), primary_key=True),
+        _number("week", primary_key=True),
+        _number("wins"),
+        sa.Index("ix_leaderboards_best", "room", "week", sa.text("wins DESC"), "player"),
     )
 
 
 def _create_bookkeeping() -> None:
     op.create_table(
         "commands",
-        _text("request_id", type_=_REQUEST_ID, primary_key=True),
+        _text("source", type_=_REQUEST_ID, primary_key=True),
         _big("received_ms", index=True),
     )
     op.create_table(
@@ -277,17 +277,17 @@ def _create_bookkeeping() -> None:
         _big("at_ms"),
         _text("operator"),
         _text("tool"),
-        _text("action_type"),
+        _text("verb"),
         _text("target"),
-        _id("player_id", nullable=True),
+        _id("player", nullable=True),
         _text("before"),
         _text("after"),
-        sa.Index(None, "target", "id"),
-        _partial_index("ix_history_player_id", "player_id", where="player_id IS NOT NULL"),
+        sa.Index("ix_history_target_id", "target", "id"),
+        _partial_index("ix_history_player", "player", where="player IS NOT NULL"),
     )
     op.create_table(
         "installation",
         _flag("singleton", primary_key=True),
         sa.Column("id", sa.String(32), nullable=False),
-        _big("tg_bot_id"),
+        _big("bot_ref"),
     )
