@@ -10,7 +10,7 @@ from sqlalchemy import Connection, text
 from engine.store.database import Database
 from engine.store.tables import metadata
 from engine.store.urls import parse_database_url
-from migrations.run import _LOCK, check_schema, open_transaction, upgrade
+from migrations.run import _LOCK, apply_migrations, check_schema, open_transaction, upgrade
 from migrations.schema import WrongSchemaError
 from testbed.waiting import wait_until
 
@@ -105,4 +105,20 @@ async def test_upgrade_waits_for_a_long_migration_of_another_process(database_ur
         await wait_until(lambda: sql.scalar(long_waits), "it has outlasted the lock timeouts")
     await upgrading
     await check_schema(database)
+    await database.close()
+
+
+@pytest.mark.parametrize("database_url", ["postgres"], indirect=True)
+async def test_public_api_role_of_supabase_has_no_access_to_the_tables(database_url: str) -> None:
+    database = Database(database_url)
+    grants = text(
+        "SELECT table_name FROM information_schema.table_privileges WHERE grantee = 'anon'"
+    )
+    async with open_transaction(database) as sql:
+        await sql.execute(text("CREATE ROLE anon"))
+        await sql.execute(text("ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO anon"))
+        await sql.execute(text("CREATE TABLE of_another_program ()"))
+        await apply_migrations(database, sql)
+        assert set(await sql.scalars(grants)) == {"of_another_program"}
+        await sql.rollback()  # all databases share the role
     await database.close()
