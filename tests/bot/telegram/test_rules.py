@@ -85,6 +85,7 @@ async def by_button(scene: Scene, action: Action) -> str:
 async def by_mini_app(scene: Scene, action: Action) -> str:
     start = ""
     if scene.chat.kind != "private":
+        scene.chat.members[scene.player.id].is_seen = True  # or getChatMember fails
         room_id = (await read_round(scene.bot, scene.chat)).room_id
         start = miniapp_link("", scene.bot.signing_key, room_id).partition("=")[2]
     path = "round"

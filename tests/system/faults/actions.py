@@ -91,6 +91,8 @@ async def mini_app_round(stage: Stage) -> None:
     group, _, ben = _open_group(stage)
     round_ = await _prepare_round(stage, group)
     start = live_boards(group)[-1].keyboard[-1][-1]["url"].partition("?startapp=")[2]
+    # An earlier guess admits Ben even if his membership check fails.
+    await stage.prepare(group.send(ben, round_.emoji[0] * len(round_.emoji)))
     await stage.step(_launch_mini_app(stage, ben, start))
     await stage.step(_post(stage, "guess", round=round_.id, guess=round_.emoji_ids[::-1]))
     await stage.step(_post(stage, "guess", round=round_.id, guess=round_.emoji_ids))
