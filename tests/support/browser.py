@@ -17,6 +17,7 @@ from engine.game.model import Round
 from testbed.servers.hosting import run_nginx
 
 SCREENS: Final = Path(__file__).parents[2] / "docs" / "screens"
+NARROW_PHONE: Final[dict[str, Any]] = {"viewport": {"width": 360, "height": 640}, "has_touch": True}
 SHORT_PHONE: Final[dict[str, Any]] = {"viewport": {"width": 360, "height": 600}, "has_touch": True}
 SMALL_PHONE: Final[dict[str, Any]] = {"viewport": {"width": 320, "height": 568}, "has_touch": True}
 LOGIN: Final[dict[str, Any]] = {"http_credentials": {"username": "olga", "password": "hunter2"}}

@@ -8,7 +8,7 @@ import { describeRow, legendElements, rulesElements } from "./marks.js";
 import { chooseColours, nameOf, paint } from "./players.js";
 import { speak } from "./speech.js";
 import { drawStage, layOutStage } from "./stage.js";
-import { isClearable, isFull, scoredDraft, state } from "./state.js";
+import { isClearable, isFull, isWaiting, scoredDraft, state } from "./state.js";
 import { clockText, percentOf, pointsText, text } from "./texts.js";
 
 const NOTICE_MS = 5_000;
@@ -26,16 +26,31 @@ const fixedPartsObserver = new ResizeObserver(() => {
 });
 for (const part of fixedParts) fixedPartsObserver.observe(part, { box: "border-box" });
 
-/** Show a temporary notice, next to the draft if there is one. */
+/** Show a temporary notice. An empty `sentence` removes it. */
 export function notify(sentence) {
+  state.notice = sentence;
+  drawNotice();
+  clearTimeout(notify.timer);
+  if (sentence) notify.timer = setTimeout(notify, NOTICE_MS, "");
+}
+
+/** Show the temporary notice, or a connection problem for as long as it lasts. */
+export function drawNotice() {
+  const sentence = state.notice || connectionText();
+  if (sentence === $("notice").textContent) return;
   const draft = $("slots").getBoundingClientRect();
   const headerTop = $("notice").parentElement.getBoundingClientRect().top;
   $("notice").classList.toggle("at-draft", draft.height > 0);
   $("notice").style.setProperty("--draft-top", `${draft.top - headerTop}px`);
   $("notice").textContent = sentence;
   if (sentence) speak(sentence);
-  clearTimeout(notify.timer);
-  notify.timer = setTimeout(() => ($("notice").textContent = ""), NOTICE_MS);
+}
+
+function connectionText() {
+  const status = state.request?.status;
+  if (status === "unsent") return `${text("unsent")} ${text("reconnecting")}`;
+  if (status === "too_fast") return text("too_fast");
+  return state.isOffline ? text("reconnecting") : "";
 }
 
 /** Build the elements that don't change during a round. */
@@ -83,7 +98,12 @@ export function draw() {
   changeText($("pause"), state.pausedBy ? text(`paused_by_${state.pausedBy}`) : "");
   if (isDailyOver()) drawDailyEnding();
   else if (!round || round.state === "over") drawEnding();
-  if (!round) return;
+  $("panel").ariaBusy = state.request?.kind === "round";
+  if (round) drawRound(round);
+  drawNotice();
+}
+
+function drawRound(round) {
   drawStage(round);
   if (round.isDaily) drawDailyBoard();
   else drawBoard();
@@ -142,8 +162,8 @@ function highlightDraftRow() {
 
 /** The daily puzzle allows a repeated guess. The player is told that it cost no attempt. */
 function canGuess() {
-  const { round, isWaiting } = state;
-  if (!isFull() || isWaiting || round.state !== "open") return false;
+  const { round } = state;
+  if (!isFull() || isWaiting() || round.state !== "open") return false;
   return round.isDaily || !scoredDraft();
 }
 
@@ -152,6 +172,7 @@ function guessLabel() {
   const { draft, round } = state;
   if (round.state === "paused") return text("paused");
   if (round.state === "counting") return text("guess_counting");
+  if (round.isDaily && isWaiting()) return waitingText(); // it has no score beside the slots
   const missing = draft.filter(button => button === null).length;
   if (missing === draft.length) return text("pick", { count: missing });
   if (missing) return text("more", { count: missing });
@@ -159,6 +180,8 @@ function guessLabel() {
   if (!scored || round.isDaily) return text("guess");
   return scored.isMine ? text("change_one") : text("had_that", { name: shortNameOf(scored) });
 }
+
+const waitingText = () => text(state.request.status === "queued" ? "waiting" : "sending");
 
 /** Truncate a name for the button. Keeping only the first word would split compound names. */
 function shortNameOf({ name }) {
@@ -195,7 +218,7 @@ function drawScore() {
   const note = scoreNote(scored, gain);
   // Screen readers announce replaced text again, even if it is unchanged.
   if (output.textContent !== score + note) output.replaceChildren(score, create("small", "", note));
-  output.classList.toggle("waiting", state.isWaiting && !scored);
+  output.classList.toggle("waiting", isWaiting() && !scored);
   output.classList.toggle("up", gain > 0);
 }
 
@@ -208,7 +231,7 @@ function gainOf(scored) {
 }
 
 function scoreNote(scored, gain) {
-  if (!scored) return state.isWaiting ? text("waiting") : "";
+  if (!scored) return isWaiting() ? waitingText() : "";
   if (gain === null) return nameOf(scored);
   const difference = `${Math.abs(gain)}%`;
   if (gain === 0) return `± ${difference}`;

@@ -13,8 +13,10 @@ export const state = {
   place: null, // the position that the next emoji fills, or null
   base: null, // the scored guess that the draft was made from
   sent: null, // the last guess sent from here: its buttons, joined by commas, and its base
+  request: null, // the player's unanswered request: its `kind`, "guess" or "round", and its `status`
+  notice: "", // the reaction to the player's last action, for a few seconds
+  isOffline: false, // whether the event stream fails to reconnect
   isRejected: false, // whether the server has denied access to the room
-  isWaiting: false, // whether a guess waits for its score
   isLeaving: false, // whether the player wants to see the next round
 };
 
@@ -26,7 +28,8 @@ export function enterRound(round) {
   state.place = saved ? saved.place : 0;
   state.base = null;
   state.sent = null;
-  state.isWaiting = false;
+  state.request = null;
+  state.notice = "";
   state.isLeaving = false;
 }
 
@@ -34,6 +37,9 @@ export function saveDraft() {
   const { round, draft, place } = state;
   if (round) storeDraft(session.playerId, round.id, draft, place);
 }
+
+/** Whether a guess waits for its score. */
+export const isWaiting = () => state.request?.kind === "guess";
 
 export const isFull = () => !state.draft.includes(null);
 

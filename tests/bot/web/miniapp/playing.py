@@ -3,7 +3,7 @@
 import random
 from collections.abc import Sequence
 
-from playwright.async_api import Page
+from playwright.async_api import Browser, Page
 
 from engine.game.days import day_of
 from engine.game.model import Account
@@ -14,8 +14,23 @@ from engine.ids import JobId
 from engine.service.core.context import Services
 from engine.store import guesses, players
 from engine.store.daily import DailyResult, add_code, add_result
+from testbed.browser import MiniAppPlayer
 from testbed.room import ANA, BEN, Room
+from testbed.servers.proxy import Proxy
 from testbed.waiting import wait_until
+from tests.support.browser import NARROW_PHONE
+
+
+async def open_through(network: Proxy, browser: Browser, start: str = "") -> MiniAppPlayer:
+    """Open the Mini App through a proxy, with the start parameter of a link."""
+    address = f"http://127.0.0.1:{network.port}/?tgWebAppStartParam={start}"
+    return await MiniAppPlayer.open(browser, address, **NARROW_PHONE)
+
+
+async def submit(player: MiniAppPlayer, *buttons: int) -> None:
+    """Enter and submit a guess, without waiting for its score."""
+    await player.tap(*buttons)
+    await player.page.locator("#guess").tap()
 
 
 async def secret_buttons(room: Room) -> list[int]:
