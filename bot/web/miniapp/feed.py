@@ -9,8 +9,11 @@ import json
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from dataclasses import dataclass, field, fields, replace
+from functools import partial
 from typing import Any, Final
 from weakref import WeakValueDictionary
+
+from async_lru import alru_cache
 
 from engine import redis_keys
 from engine.game.model import ListedGuess
@@ -21,7 +24,12 @@ from engine.retries import is_set_within, log_outage
 from engine.service.core.context import Services
 from engine.service.core.errors import describe_error, is_server_error, log_error
 from engine.service.core.tasks import cancel_on_stop
-from engine.service.play.miniapp_views import RoomView, add_own_guesses, read_room_view
+from engine.service.play.miniapp_views import (
+    RoomView,
+    add_own_guesses,
+    read_result_view,
+    read_room_view,
+)
 
 _MIN_INTERVAL_S: Final = 0.25
 _MAX_INTERVAL_S: Final = 2.0
@@ -36,9 +44,13 @@ _WAKE_BATCH_SIZE: Final = 25
 
 @dataclass(eq=False, slots=True)
 class _Reader:
-    """A connected client, and the number of guesses it has received in the current round."""
+    """A connected client, and the number of guesses it has received in the current round.
+
+    ``awaited_round_id`` is the round whose result the client has yet to see.
+    """
 
     player_id: PlayerId
+    awaited_round_id: RoundId | None
     may_have_departed: bool = True
     has_update: asyncio.Event = field(default_factory=asyncio.Event)
     round_id: RoundId | None = None
@@ -87,6 +99,12 @@ class _WatchedRoom:
             return False
         return self.view.round.count > len(self._guesses)
 
+    @property
+    def open_round_id(self) -> RoundId | None:
+        """The round in the snapshot, unless it is over."""
+        is_over = self.view and self.view.round and self.view.round.state == "over"
+        return None if is_over else self.round_id
+
     def take_view_for(self, reader: _Reader) -> RoomView:
         """Return the snapshot with all loaded guesses, and record them as sent to ``reader``."""
         reader.round_id = self.round_id
@@ -131,6 +149,8 @@ class RoomFeed:
         self._rooms: dict[RoomId, _WatchedRoom] = {}
         self._awaited = WeakValueDictionary[RequestId, asyncio.Future[list[Any]]]()
         self._is_closed = False
+        # All clients of a room may miss the same result.
+        self._read_result = alru_cache(ttl=_MIN_INTERVAL_S)(partial(read_result_view, services))
 
     async def run(self, stop: asyncio.Event) -> None:
         """Listen until ``stop`` is set, then close all streams so the server can shut down."""
@@ -200,17 +220,24 @@ class RoomFeed:
         return self._awaited.setdefault(request_id, asyncio.Future())
 
     async def watch(
-        self, room_id: RoomId, player_id: PlayerId, has_departed: Callable[[], Awaitable[bool]]
+        self,
+        room_id: RoomId,
+        player_id: PlayerId,
+        has_departed: Callable[[], Awaitable[bool]],
+        awaited_round_id: RoundId | None,
     ) -> AsyncGenerator[bytes, None]:
         """Yield the room state after each change, and keep-alive comments in between.
 
         The stream ends if ``has_departed`` returns True. It is called at the start and whenever the
         player leaves any chat.
+
+        A round's result is never skipped: if the next round has already begun, the result comes
+        first. ``awaited_round_id`` requests the same for a round from before this stream.
         """
         room = self._rooms.setdefault(room_id, _WatchedRoom())
         if room.following is None:
             room.following = asyncio.create_task(self._follow(room_id, room))
-        reader = _Reader(player_id)
+        reader = _Reader(player_id, awaited_round_id)
         room.readers.add(reader)
         if room.view is not None:
             reader.has_update.set()
@@ -228,6 +255,9 @@ class RoomFeed:
                     yield b":\n\n"
                     continue
                 reader.has_update.clear()
+                missed = await self._read_missed_result(room_id, room, reader)
+                if missed is not None:
+                    yield self._to_event(_encode(missed))
                 state = await self._take_state(room, reader)
                 yield self._to_event(state)
         finally:
@@ -236,7 +266,15 @@ class RoomFeed:
                 room.following.cancel()
                 del self._rooms[room_id]
 
+    async def _read_missed_result(
+        self, room_id: RoomId, room: _WatchedRoom, reader: _Reader
+    ) -> RoomView | None:
+        if reader.awaited_round_id is None or reader.awaited_round_id == room.round_id:
+            return None
+        return await self._read_result(room_id, reader.awaited_round_id)
+
     async def _take_state(self, room: _WatchedRoom, reader: _Reader) -> bytes:
+        reader.awaited_round_id = room.open_round_id
         if not room.lacks_guesses_for(reader):
             return room.take_update_for(reader)
         view = room.take_view_for(reader)

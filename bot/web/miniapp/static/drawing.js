@@ -3,7 +3,7 @@
 import { bestMarks, isProbe, listed, markPlaces, oldestFirst, shareOf } from "./codes.js";
 import { dailyHeading, drawDailyEnding } from "./daily.js";
 import { $, changeText, create } from "./elements.js";
-import { drawEnding, roundHeading } from "./ending.js";
+import { clearPanel, drawEnding, roundHeading } from "./ending.js";
 import { describeRow, legendElements, rulesElements } from "./marks.js";
 import { chooseColours, nameOf, paint } from "./players.js";
 import { speak } from "./speech.js";
@@ -12,6 +12,7 @@ import { isClearable, isFull, isWaiting, scoredDraft, state } from "./state.js";
 import { clockText, percentOf, pointsText, text } from "./texts.js";
 
 const NOTICE_MS = 5_000;
+const STRAY_TAP_MS = 1_000;
 const SHORT_NAME = 8; // letters
 
 export const LETTERS = "abcdefghijklmnop"; // keyboard shortcuts for the emoji buttons
@@ -61,6 +62,7 @@ export function layOut() {
   style.setProperty("--columns", Math.min(8, keyboard.length / 2));
   $("keyboard").before($("slots")); // a daily puzzle moves the slots into the board
   $("board").replaceChildren();
+  clearPanel();
   $("board").ariaLabel = text(isDaily ? "daily_board" : "board");
   if (isDaily) layOutDaily();
   layOutStage(state.round);
@@ -89,6 +91,8 @@ function buttonElement([, emoji], button) {
 
 export function draw() {
   const { round } = state;
+  const wasPlaying = ["open", "paused", "counting"].includes(document.body.dataset.state);
+  if (wasPlaying && round?.state === "over") ignoreStrayTaps();
   document.body.dataset.state = stateName();
   document.body.classList.toggle("daily", !!round?.isDaily);
   document.body.classList.toggle("paused", !!state.pausedBy);
@@ -112,6 +116,12 @@ function drawRound(round) {
   const hasMarks = round.isDaily || round.markedRows.length > 0;
   $("legend").hidden = !hasMarks;
   $("marks-promise").hidden = hasMarks;
+}
+
+/** The result panel replaces the keyboard, so a tap that was meant for it could start a round. */
+function ignoreStrayTaps() {
+  $("panel").style.pointerEvents = "none";
+  setTimeout(() => ($("panel").style.pointerEvents = ""), STRAY_TAP_MS);
 }
 
 const isDailyOver = () => !!state.round?.isDaily && state.round.state === "over";

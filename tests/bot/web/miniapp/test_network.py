@@ -99,7 +99,7 @@ async def test_notice_of_a_repeated_guess_goes_with_the_next_guess(
     await submit(ana, 0, 1, 2, 2, 2)
     await ana.see("5 guesses left")
     await ana.page.clock.install(time=0)
-    await ana.page.clock.pause_at(1_000)
+    await ana.page.clock.pause_at(60)
     await submit(ana, 0, 1, 2, 2, 2)
     await ana.see("it doesn't use up a guess")
     await submit(ana, 1, 1, 2, 2, 2)
