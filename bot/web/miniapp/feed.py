@@ -26,6 +26,7 @@ from engine.service.core.errors import describe_error, is_server_error, log_erro
 from engine.service.core.tasks import cancel_on_stop
 from engine.service.play.miniapp_views import (
     RoomView,
+    add_earlier_guesses,
     add_own_guesses,
     read_result_view,
     read_room_view,
@@ -67,7 +68,7 @@ class _WatchedRoom:
         self.view: RoomView | None = None
         self.round_id: RoundId | None = None
         self.following: asyncio.Task[None] | None = None
-        self._guesses: list[ListedGuess] = []  # guesses in the current round, in load order
+        self.guesses: list[ListedGuess] = []  # guesses in the current round, in load order
         self._encoded: dict[int, bytes] = {}  # cached JSON, keyed by the number of skipped guesses
 
     def update(self, view: RoomView) -> None:
@@ -78,11 +79,13 @@ class _WatchedRoom:
         round_id = view.round.id if view.round else None
         if round_id != self.round_id:
             self.round_id = round_id
-            self._guesses = []
+            self.guesses = []
         if view.round is not None:
-            # Update known guesses in place, because /deleteme may have changed a player name.
-            by_seq = {guess.seq: guess for guess in (*self._guesses, *view.round.guesses)}
-            self._guesses = list(by_seq.values())
+            by_seq = {guess.seq: guess for guess in (*self.guesses, *view.round.guesses)}
+            if any(guess.name != by_seq[guess.seq].name for guess in self.guesses):
+                for reader in self.readers:
+                    reader.guesses = 0  # send all guesses again, with the names to show now
+            self.guesses = list(by_seq.values())
         self.view = view
         self._encoded.clear()
 
@@ -97,7 +100,7 @@ class _WatchedRoom:
         """Return whether the round is new to ``reader`` and the snapshot omits some guesses."""
         if self.view is None or self.view.round is None or self.view.round.id == reader.round_id:
             return False
-        return self.view.round.count > len(self._guesses)
+        return self.view.round.count > len(self.guesses)
 
     @property
     def open_round_id(self) -> RoundId | None:
@@ -108,7 +111,7 @@ class _WatchedRoom:
     def take_view_for(self, reader: _Reader) -> RoomView:
         """Return the snapshot with all loaded guesses, and record them as sent to ``reader``."""
         reader.round_id = self.round_id
-        reader.guesses = len(self._guesses)
+        reader.guesses = len(self.guesses)
         return self._build_view(skipped=0)
 
     def take_update_for(self, reader: _Reader) -> bytes:
@@ -120,14 +123,14 @@ class _WatchedRoom:
             news = self._build_view(skipped=reader.guesses)
             self._encoded[reader.guesses] = _encode(news)
         state = self._encoded[reader.guesses]
-        reader.guesses = len(self._guesses)
+        reader.guesses = len(self.guesses)
         return state
 
     def _build_view(self, skipped: int) -> RoomView:
         assert self.view is not None  # noqa: S101 - readers are woken once the room was read
         if self.view.round is None:
             return self.view
-        news = tuple(self._guesses[skipped:])
+        news = tuple(self.guesses[skipped:])
         return replace(self.view, round=replace(self.view.round, guesses=news))
 
 
@@ -293,6 +296,8 @@ class RoomFeed:
             began_at = time.monotonic()
             try:
                 view = await read_room_view(self._services, room_id)
+                if view.round is not None and view.round.id == room.round_id:
+                    view = await add_earlier_guesses(self._services, view, room.guesses)
             except Exception as error:  # noqa: BLE001 - the readers wait for the next attempt
                 log_error(error, "room_not_read", "miniapp_unavailable")
                 room.changed.set()

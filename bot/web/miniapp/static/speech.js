@@ -17,7 +17,9 @@ export function announceChanges() {
   const before = previous;
   const now = collectFacts(round);
   previous = now;
-  if (before?.round !== round || before.isOver) return;
+  if (before?.round !== round) return;
+  if (before.renameCount !== now.renameCount) speak(""); // it may name a player who is hidden now
+  if (before.isOver) return;
   const sentences = now.isOver ? [endSentence(round)] : describeChanges(before, now);
   if (sentences.length) speak(sentences.join(" "));
 }
@@ -29,6 +31,7 @@ function collectFacts(round) {
     best,
     marked: round.markedRows.at(-1),
     ruledOut: round.ruledOut,
+    renameCount: round.renameCount,
     isOver: round.state === "over",
   };
 }

@@ -1,0 +1,62 @@
+"""Decides whose name is shown beside the guesses of a round, in the chat and in the Mini App."""
+
+from collections.abc import Collection
+from typing import Final
+
+import sqlalchemy as sa
+
+from engine.game.model import Ban
+from engine.ids import PlayerId, RoundId
+from engine.store.bans import hash_account
+from engine.store.privacy import NO_NAME
+from engine.store.statements import Connection, is_in
+from engine.store.tables import bans, players, rooms, rounds, standings
+
+
+def select_bans_of_round(round_id: sa.ColumnElement[str]) -> sa.Select[tuple[str, str, int]]:
+    """Build a query for the bans in the chat of a round. Without any, no name needs hiding."""
+    own_rounds = rounds.alias()  # so that the query can be nested in one that reads rounds
+    return (
+        sa.select(bans.c.account_hash, bans.c.reason, bans.c.since_ms)
+        .join(rooms, rooms.c.chat_id == bans.c.chat_id)
+        .join(own_rounds, own_rounds.c.room_id == rooms.c.id)
+        .where(own_rounds.c.id == round_id)
+    )
+
+
+_BANS: Final = select_bans_of_round(sa.bindparam("round_id"))
+_LAST_SEQ: Final = sa.select(standings.c.last_seq).where(
+    standings.c.round_id == sa.bindparam("round_id"), standings.c.player_id == players.c.id
+)
+_SELECT_PLAYERS: Final = sa.select(
+    players.c.id,
+    players.c.tg_user_id,
+    players.c.name,
+    _LAST_SEQ.label("last_seq"),
+    _BANS.exists().label("has_bans"),
+).where(is_in(players.c.id, "player_ids"))
+_SELECT_BANS: Final = _BANS.where(is_in(bans.c.account_hash, "hashes"))
+
+
+async def read_shown_names(
+    sql: Connection, round_id: RoundId, player_ids: Collection[PlayerId]
+) -> dict[PlayerId, str]:
+    """Return the name to show for each player: ``NO_NAME`` if ignored, muted, departed or deleted.
+
+    A player who has guessed since leaving is named, because Telegram doesn't report every return.
+    """
+    names = dict.fromkeys(player_ids, NO_NAME)
+    if not names:
+        return names
+    parameters = {"round_id": round_id, "player_ids": list(names)}
+    rows = (await sql.execute(_SELECT_PLAYERS, parameters)).all()
+    names |= {row.id: row.name for row in rows}
+    if not any(row.has_bans for row in rows):
+        return names
+    by_hash = {hash_account(row.tg_user_id): row for row in rows}
+    for ban in await sql.execute(_SELECT_BANS, {"round_id": round_id, "hashes": list(by_hash)}):
+        player = by_hash[ban.account_hash]
+        last_guess_ms = (player.last_seq or 0) // 1_000
+        if ban.reason != Ban.DEPARTED or last_guess_ms <= ban.since_ms:
+            names[player.id] = NO_NAME
+    return names
