@@ -45,6 +45,11 @@ def test_name_is_truncated_to_display_width(name: str, shown: str) -> None:
     assert cut_to_width(name, 62) == shown
 
 
+@pytest.mark.parametrize(("name", "shown"), [("Alex", "A…"), ("山田", "山…"), ("山", "山")])
+def test_name_that_is_cut_to_its_initial_looks_cut(name: str, shown: str) -> None:
+    assert cut_to_width(name, 10) == shown
+
+
 @pytest.mark.parametrize(
     ("names", "limit_px", "shown"),
     [

@@ -34,27 +34,32 @@ export function bestMarks({ markedRows, ruledOut, keyboard }) {
 /** Comparator, best guess first. The server picks the leader, as it knows the scoring order. */
 const byRank = (a, b) => b.points - a.points || b.isLeader - a.isLeader || a.seq - b.seq;
 
-/** Each player's best guess, leader first. A probe can't win, so it counts as 0 points. */
+/** Comparator, best guess first. A probe can't win, so it comes last whatever its score. */
+const byChance = (a, b) => isProbe(a.guess) - isProbe(b.guess) || byRank(a, b);
+
+/** Each player's best guess, best first. */
 export function findStandings(rows) {
   const best = new Map();
   for (const row of rows) {
-    const standing = { ...row, points: isProbe(row.guess) ? 0 : row.points };
     const known = best.get(row.playerId);
-    if (known === undefined || byRank(standing, known) < 0) best.set(row.playerId, standing);
+    if (known === undefined || byChance(row, known) < 0) best.set(row.playerId, row);
   }
-  return [...best.values()].sort(byRank);
+  return [...best.values()].sort(byChance);
 }
 
-/** Deduplicate guesses, keeping the first. Sort probes first and the best guess last. */
+/** The best guess, or undefined while there are only probes. */
+export const findLeader = rows => findStandings(rows).find(row => !isProbe(row.guess));
+
+/** Keep the first of identical guesses, and the player's own. Sort the best guess last. */
 function ranked(rows) {
   const first = new Map();
+  const firstOwn = new Map();
   for (const row of rows) {
     const name = row.guess.join();
     if (!first.has(name)) first.set(name, row);
+    if (row.isMine && !firstOwn.has(name)) firstOwn.set(name, row);
   }
-  const rowsByPoints = [...first.values()].sort(byRank).reverse();
-  const probes = rowsByPoints.filter(row => isProbe(row.guess));
-  return [...probes, ...rowsByPoints.filter(row => !isProbe(row.guess))];
+  return [...new Set([...first.values(), ...firstOwn.values()])].sort(byChance).reverse();
 }
 
 const LISTED = 60; // longer lists slow down every update

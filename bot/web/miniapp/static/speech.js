@@ -1,6 +1,6 @@
 // Announcements for screen readers.
 
-import { findStandings } from "./codes.js";
+import { findLeader } from "./codes.js";
 import { dailyHeading } from "./daily.js";
 import { $ } from "./elements.js";
 import { roundHeading, starsText } from "./ending.js";
@@ -25,10 +25,9 @@ export function announceChanges() {
 }
 
 function collectFacts(round) {
-  const [best] = findStandings(round.rows);
   return {
     round,
-    best,
+    best: findLeader(round.rows),
     marked: round.markedRows.at(-1),
     ruledOut: round.ruledOut,
     renameCount: round.renameCount,
