@@ -2,17 +2,29 @@
 
 from datetime import UTC, datetime
 
-from bot.texts.names import clean_name
+from bot.texts.names import keep_visible
 from bot.texts.render import Renderer
-from engine.game.operations import Values
+from engine.game.operations import PRIVATE_CHAT_TITLE, Values
 from engine.service.operators.activity import Activity, Totals
 
 
-def format_title(title: str) -> str:
-    """Sanitize a chat title for display in a terminal or on a web page."""
-    if not title:
-        return "private chat"
-    return clean_name(title, None, 0)
+def format_title(title: str, thread_id: int = 0) -> str:
+    """Name a room by its whole chat title, made safe for a terminal, and its forum topic."""
+    name = keep_visible(title) if title else PRIVATE_CHAT_TITLE
+    return (name or "untitled chat") + format_topic(thread_id)
+
+
+def format_topic(thread_id: int) -> str:
+    """Return what follows the title of a room in a forum topic, or an empty string."""
+    return f" (topic {thread_id})" if thread_id else ""
+
+
+def describe_jobs(guesses: int, updates: int) -> str:
+    """Format the size of a drain, such as ``1 guess`` or ``0 guesses and 4,700 updates``."""
+    text = format_count(guesses, "guess", "guesses")
+    if updates:
+        return f"{text} and {format_count(updates, 'update', 'updates')}"
+    return text
 
 
 def format_age(age_ms: int) -> str:

@@ -3,11 +3,13 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Literal
+from typing import Final, Literal
 
 from engine.ids import ActionId, PlayerId
 
 Values = Mapping[str, int | str | None]
+PRIVATE_CHAT_TITLE: Final = "private chat"
+"""What operators see instead of the empty title of a private chat."""
 
 
 class ActionType(StrEnum):
@@ -49,13 +51,14 @@ class Action:
 
 @dataclass(frozen=True, slots=True)
 class HistoryEntry:
-    """An audit trail entry. ``title`` is the current title of the target room, if any."""
+    """An audit trail entry. ``title`` and ``thread_id`` describe the target room, if any."""
 
     id: ActionId
     at_ms: int
     operator: Operator
     action: Action
     title: str | None
+    thread_id: int | None
 
 
 RoomKind = Literal["all", "paused", "limited", "unreachable"]
@@ -65,8 +68,8 @@ RoomKind = Literal["all", "paused", "limited", "unreachable"]
 class RoomFilter:
     """Filter criteria for listing rooms.
 
-    ``search`` matches a room ID, a Telegram chat ID, or a case-insensitive substring of the chat
-    title.
+    ``search`` matches the start of a room ID, a Telegram chat ID, or a case-insensitive substring
+    of the title, either as stored or as displayed.
     """
 
     search: str = ""

@@ -37,7 +37,7 @@ async def list_actions(
 ) -> list[HistoryEntry]:
     """List actions, newest first. Pass an action ID as ``older_than`` to paginate."""
     query = (
-        sa.select(history, chats.c.title)
+        sa.select(history, chats.c.title, rooms.c.thread_id)
         .select_from(history)
         .outerjoin(rooms, rooms.c.id == history.c.target)
         .outerjoin(chats, chats.c.id == rooms.c.chat_id)
@@ -64,4 +64,5 @@ def _build_entry(row: sa.Row[Any]) -> HistoryEntry:
     before = json.loads(row.before)
     after = json.loads(row.after)
     action = Action(ActionType(row.action_type), row.target, before, after, row.player_id)
-    return HistoryEntry(row.id, row.at_ms, Operator(row.operator, row.tool), action, row.title)
+    operator = Operator(row.operator, row.tool)
+    return HistoryEntry(row.id, row.at_ms, operator, action, row.title, row.thread_id)

@@ -10,21 +10,24 @@ from bot.telegram.client.rate_limiter import Priority, RateLimiter
 from engine import redis_keys
 from engine.game.messages import Message, OutgoingMessage
 from engine.game.model import ChatLocation
-from engine.ids import UPDATE, RoomId
+from engine.ids import UPDATE, PlayerId, RoomId
 from engine.lanes import NO_CAP, Job, Lanes, RedisClient, Submission
 from engine.service.core.context import Services
 from engine.service.core.updates import group_of_chat
-from testbed.room import Room
+from engine.service.operators import drains
+from engine.service.operators.cutoff import Cutoff
+from engine.service.operators.status import get_room
+from testbed.room import OLGA, Room
 
 PassTime = Callable[[int], None]
 """The fixture ``pass_time``, which takes milliseconds."""
 
 
 async def open_room(
-    services: Services, tg_chat_id: int, title: str = "", guesses: int = 0
+    services: Services, tg_chat_id: int, title: str = "", guesses: int = 0, thread_id: int = 0
 ) -> tuple[Room, RoomId]:
     """Open a round, and send Ana's guesses."""
-    room = Room(services, tg_chat_id)
+    room = Room(services, tg_chat_id, thread_id=thread_id, has_topics=bool(thread_id))
     if title:
         room.location = replace(room.location, title=title)
     await room.post("/newgame")
@@ -88,3 +91,13 @@ async def slow_down(services: Services) -> None:
     await services.redis.set(redis_keys.RECENT_SLOWDOWN, "")
     await services.redis.set(redis_keys.EXCESS_REJECTIONS, 199)
     await RateLimiter(services.redis, None).end_call(ChatLocation(-1), Priority.REPLY, 1_000)
+
+
+async def drain_room(
+    services: Services, room_id: RoomId, player_id: PlayerId | None = None
+) -> drains.JobCounts:
+    """Delete what a room has queued, as an operator does."""
+    drain = drains.Drain(
+        [await get_room(services, room_id)], player_id, await Cutoff.read(services)
+    )
+    return await drains.delete(services, OLGA, drain)

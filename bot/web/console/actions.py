@@ -1,19 +1,22 @@
 """Previews and runs console actions."""
 
 import asyncio
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from starlette.exceptions import HTTPException
 
-from bot.web.console.queries import ActionForm, ActionQuery
-from engine.game.model import LIMITS
+from bot.web.console.queries import ActionForm, ActionQuery, ActionResult
+from engine.game.model import LIMITS, Room
 from engine.game.operations import ActionType, Operator, Values
 from engine.ids import RoomId
 from engine.service.core import directory, limits
 from engine.service.core.context import Services
-from engine.service.operators import actions, overview, status
+from engine.service.operators import actions, drains, overview, status
+from engine.service.operators.cutoff import Cutoff
 
+DEAD_LETTER_ACTIONS: Final = frozenset({ActionType.REDRIVE, ActionType.DELETE_DEAD})
 MAX_ROOMS: Final = 1_000
 """Maximum number of rooms in one bulk action.
 
@@ -23,90 +26,111 @@ Each room needs its own transaction, and proxies typically time out after a minu
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A room affected by an action, with its number of waiting or dead-lettered guesses.
+    """A room affected by an action, with its waiting or dead-lettered guesses.
 
-    ``title`` is None if the room has been deleted.
+    ``room`` is None if it has been deleted. ``updates`` is only counted for a drain.
     """
 
     id: RoomId
-    title: str | None
+    room: Room | None
     guesses: int
+    updates: int = 0
 
 
-async def find_targets(services: Services, query: ActionQuery) -> list[Target]:
-    """Return the rooms that an action would affect.
+async def find_targets(services: Services, query: ActionQuery, cutoff: Cutoff) -> list[Target]:
+    """Return the rooms that an action would affect. For a pause or resume, there may be none.
 
     Raises:
         HTTPException: 404 if no room matches, 400 if more than ``MAX_ROOMS`` do.
     """
-    if query.action_type in {ActionType.REDRIVE, ActionType.DELETE_DEAD}:
-        dead = await status.read_dead_by_room(services)
-        counts = {
-            room_id: len(jobs) for room_id, jobs in dead.items() if query.room_id in {None, room_id}
-        }
-    else:
-        counts = await _count_waiting_by_room(services, query)
-    if not counts:
+    if query.action_type in DEAD_LETTER_ACTIONS:
+        return await _find_dead_targets(services, query, cutoff)
+    rooms = await _find_rooms(services, query)
+    if query.action_type is ActionType.DRAIN:
+        counts = await drains.preview(services, drains.Drain(rooms, query.player_id, cutoff))
+        return [Target(room.id, room, *counts[room.id]) for room in rooms]
+    if query.action_type in {ActionType.PAUSE, ActionType.RESUME}:
+        is_paused = query.action_type is ActionType.PAUSE
+        rooms = [room for room in rooms if room.paused_by_operator != is_paused]
+    waiting = await asyncio.gather(*(status.count_waiting(services, room.id) for room in rooms))
+    return [Target(room.id, room, count) for room, count in zip(rooms, waiting, strict=True)]
+
+
+async def _find_dead_targets(
+    services: Services, query: ActionQuery, cutoff: Cutoff
+) -> list[Target]:
+    room_ids = None if query.room_id is None else [query.room_id]
+    dead = await status.read_dead_by_room(services, room_ids, cutoff)
+    _check_room_count(len(dead))
+    rooms = await directory.read_rooms(services, dead)
+    return [Target(room_id, rooms.get(room_id), len(jobs)) for room_id, jobs in dead.items()]
+
+
+async def _find_rooms(services: Services, query: ActionQuery) -> list[Room]:
+    if query.room_id is not None:
+        return [await status.get_room(services, query.room_id)]
+    room_ids = await overview.list_matching_rooms(services, query.room_filter, MAX_ROOMS + 1)
+    _check_room_count(len(room_ids))
+    return await _read_remaining_rooms(services, room_ids)
+
+
+def _check_room_count(count: int) -> None:
+    if not count:
         raise HTTPException(404, "No matching rooms were found.")
-    if len(counts) > MAX_ROOMS:
+    if count > MAX_ROOMS:
         raise HTTPException(
             400, f"Bulk actions are limited to {MAX_ROOMS:,} rooms. Select fewer or use the CLI."
         )
-    rooms = await directory.read_rooms(services, counts)
-    titles = {room.id: room.title for room in rooms.values()}
-    return [Target(room_id, titles.get(room_id), count) for room_id, count in counts.items()]
 
 
-async def _count_waiting_by_room(services: Services, query: ActionQuery) -> dict[RoomId, int]:
-    if query.room_id is not None:
-        room = await status.get_room(services, query.room_id)
-        room_ids = [room.id]
-    else:
-        room_ids = await overview.list_matching_rooms(services, query.room_filter, MAX_ROOMS + 1)
-    counting = [status.count_waiting(services, room_id, query.player_id) for room_id in room_ids]
-    counts = await asyncio.gather(*counting)
-    return dict(zip(room_ids, counts, strict=True))
-
-
-async def run_action(services: Services, operator: Operator, form: ActionForm) -> None:
+async def run_action(services: Services, operator: Operator, form: ActionForm) -> ActionResult:
     """Apply a confirmed action to each room in the form.
 
-    If it fails partway, rooms that were already processed are not rolled back. Draining a whole
-    room, rather than one player, also deletes its queued updates.
+    If it fails partway, rooms that were already processed are not rolled back.
 
     Raises:
-        HTTPException: 400 if the limits form is empty, or 404 if all the rooms have been deleted.
-            Dead-letter actions also work on deleted rooms.
+        HTTPException: 400 if the limits form is empty or the form is outdated, or 404 if all the
+            rooms have been deleted. Dead-letter actions also work on deleted rooms.
     """
+    count = 0
+    updates = 0
     match form.action_type:
         case ActionType.PAUSE | ActionType.RESUME:
             is_paused = form.action_type is ActionType.PAUSE
-            for room_id in await _find_remaining_rooms(services, form):
-                await actions.set_room_pause(services, operator, room_id, is_paused=is_paused)
+            for room in await _read_remaining_rooms(services, form.room_ids):
+                count += await actions.set_room_pause(
+                    services, operator, room.id, is_paused=is_paused
+                )
         case ActionType.SET:
             changes = _read_changes(form)
-            for room_id in await _find_remaining_rooms(services, form):
-                await actions.set_room_limits(services, operator, room_id, changes)
+            for room in await _read_remaining_rooms(services, form.room_ids):
+                count += await actions.set_room_limits(services, operator, room.id, changes)
         case ActionType.DRAIN:
-            for room_id in await _find_remaining_rooms(services, form):
-                if form.player_id is None:
-                    await actions.drain_updates(services, operator, room_id)
-                await actions.drain(services, operator, room_id, form.player_id)
+            rooms = await _read_remaining_rooms(services, form.room_ids)
+            drain = drains.Drain(rooms, form.player_id, _read_cutoff(services, form))
+            count, updates = await drains.delete(services, operator, drain)
         case ActionType.REDRIVE:
-            await actions.redrive(services, operator, form.room_ids)
+            cutoff = _read_cutoff(services, form)
+            count = await actions.redrive(services, operator, form.room_ids, cutoff)
         case ActionType.DELETE_DEAD:
-            await actions.delete_dead(services, operator, form.room_ids)
+            cutoff = _read_cutoff(services, form)
+            count = await actions.delete_dead(services, operator, form.room_ids, cutoff)
+    return ActionResult(done=form.action_type, count=count, updates=updates)
 
 
-async def _find_remaining_rooms(services: Services, form: ActionForm) -> list[RoomId]:
-    """Return the IDs of the submitted rooms that still exist.
-
-    ``/deleteme`` may have deleted a private room since the confirmation page was shown.
-    """
-    rooms = await directory.read_rooms(services, form.room_ids)
+async def _read_remaining_rooms(services: Services, room_ids: Sequence[RoomId]) -> list[Room]:
+    """Return the rooms that still exist, in order. ``/deleteme`` may have deleted a private one."""
+    rooms = await directory.read_rooms(services, room_ids)
     if not rooms:
         raise HTTPException(404, "The selected rooms no longer exist.")
-    return [room_id for room_id in form.room_ids if room_id in rooms]
+    return [rooms[room_id] for room_id in room_ids if room_id in rooms]
+
+
+def _read_cutoff(services: Services, form: ActionForm) -> Cutoff:
+    cutoff = Cutoff(form.cutoff_us)
+    if not cutoff.fits(services):
+        raise HTTPException(400, "This confirmation is out of date. Go back and reload it.")
+    return cutoff
 
 
 def _read_changes(form: ActionForm) -> Values:

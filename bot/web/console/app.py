@@ -28,7 +28,7 @@ from bot.web.console.trends import Trends
 from bot.web.console.views import Context, Views
 from bot.web.credentials import read_credentials
 from bot.web.streams import EventStreams
-from engine.game.operations import ActionType, Operator
+from engine.game.operations import Operator
 from engine.retries import is_set_within, log_outage
 from engine.service.core.context import Services
 from engine.service.core.errors import SERVER_ERRORS, describe_error, is_bug
@@ -168,6 +168,7 @@ class Console:
     async def _show(self, template: str, view: View, request: Request) -> Response:
         grant = await self._authenticate(request)
         context = await view(request.query_params)
+        context["result"] = queries.parse(queries.ActionResult, request.query_params)
         return HTMLResponse(self._render(template, grant=grant, **context))
 
     async def _stream(self, template: str, view: View, request: Request) -> ASGIApp:
@@ -209,12 +210,13 @@ class Console:
         fields = QueryParams(await read_body(request))
         grant.check_form_token(self._key, fields.get("form_token", ""))
         form = queries.parse(queries.ActionForm, fields)
-        await actions.run_action(self._services, Operator(grant.name, "console"), form)
-        if form.action_type in {ActionType.REDRIVE, ActionType.DELETE_DEAD}:
-            return RedirectResponse("dead", 303)
+        result = await actions.run_action(self._services, Operator(grant.name, "console"), form)
+        outcome = QueryParams(result.model_dump(mode="json"))
+        if form.action_type in actions.DEAD_LETTER_ACTIONS:
+            return RedirectResponse(f"dead?{outcome}", 303)
         if len(form.room_ids) == 1:
-            return RedirectResponse(f"room?room={form.room_ids[0]}", 303)
-        return RedirectResponse("history", 303)
+            return RedirectResponse(f"room?room={form.room_ids[0]}&{outcome}", 303)
+        return RedirectResponse(f"history?{outcome}", 303)
 
 
 async def _send_with_headers(send: Send, headers: dict[str, str], message: Message) -> None:

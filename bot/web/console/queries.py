@@ -9,6 +9,7 @@ from pydantic import (
     BaseModel,
     BeforeValidator,
     Field,
+    NonNegativeInt,
     StringConstraints,
     ValidationError,
 )
@@ -66,22 +67,39 @@ class ActionQuery(RoomsQuery):
     room_id: _RoomId | None = Field(None, alias="room")
     player_id: _PlayerId | None = Field(None, alias="player")
 
+    @property
+    def is_from_room_page(self) -> bool:
+        """Whether Cancel leads to the room. Links in the room list carry its filter instead."""
+        return self.room_id is not None and "kind" not in self.model_fields_set
+
 
 class ActionForm(BaseModel):
     """The form submitted to confirm an action.
 
-    Rooms are listed explicitly because the filter results may have changed since the confirmation
-    page was shown. Blank limit and plan fields leave the current values unchanged.
+    ``room_ids`` and ``cutoff_us`` limit the action to the rooms and jobs that the confirmation page
+    showed. Blank limit and plan fields leave the current values unchanged.
     """
 
     action_type: _RoomActionType = Field(alias="verb")
     room_ids: _RoomIds = Field(alias="rooms")
+    cutoff_us: Annotated[tuple[int, ...], BeforeValidator(str.split)] = Field((), alias="cutoff")
     player_id: _PlayerId | None = Field(None, alias="player")
     ceiling: _Text = ""
     weight: _Text = ""
     cap: _Text = ""
     player_cap: _Text = ""
     plan: _Text = ""
+
+
+class ActionResult(BaseModel):
+    """What an action did, as query parameters of the page that follows it.
+
+    ``count`` is the number of guesses or, for a pause or limits, of rooms that were changed.
+    """
+
+    done: _RoomActionType | None = None
+    count: NonNegativeInt = 0
+    updates: NonNegativeInt = 0
 
 
 def parse(model: type[M], values: Mapping[str, str]) -> M:

@@ -7,11 +7,13 @@ from functools import cache
 from jinja2 import Environment, PackageLoader, StrictUndefined
 
 from bot.texts.operators import (
+    describe_jobs,
     describe_totals,
     format_age,
     format_count,
     format_time,
     format_title,
+    format_topic,
     format_values,
 )
 from bot.web.console.trends import WINDOW_S, Point
@@ -53,6 +55,8 @@ def load_templates() -> Environment:
         age=format_age,
         time=format_time,
         chat_title=format_title,
+        topic=format_topic,
+        jobs=describe_jobs,
         values=format_values,
         number="{:,}".format,
         percent="{:.1%}".format,

@@ -13,7 +13,13 @@ from engine.game.request_id import Press, RequestId, message_request_id
 from engine.game.settings import OFF, Choice, MenuPage
 
 _MEMBERSHIP_FIELDS: Final = frozenset(
-    {"left_chat_member", "new_chat_members", "migrate_from_chat_id", "migrate_to_chat_id"}
+    {
+        "left_chat_member",
+        "new_chat_members",
+        "migrate_from_chat_id",
+        "migrate_to_chat_id",
+        "new_chat_title",
+    }
 )
 RECEIVED: Final = "received_ms"
 """Custom update field that holds the receive time. Handlers read it from ``api_kwargs``."""
@@ -33,7 +39,7 @@ class UpdateKind(Enum):
     ADMIN_COMMAND = auto()
     """An admin-only command or button, such as /pause or /resume."""
     MEMBERSHIP = auto()
-    """A membership change or a chat migration."""
+    """A membership change, a chat migration or a new chat title."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)

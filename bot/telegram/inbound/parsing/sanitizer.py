@@ -53,7 +53,7 @@ def sanitize_update(update: Json, bot_username: str) -> Json:
 
 
 def _sanitize_message(message: Json, bot_username: str) -> Json:
-    sanitized = _keep_location(message)
+    sanitized = _keep_location(message) | _pick(message, "new_chat_title")
     if "left_chat_member" in message:
         sanitized["left_chat_member"] = _keep_account(message["left_chat_member"])
     if "new_chat_members" in message:

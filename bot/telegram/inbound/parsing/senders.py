@@ -1,7 +1,6 @@
 """Extracts the sender, chat and topic from Telegram messages."""
 
 from dataclasses import replace
-from typing import Final
 
 from telegram import User
 from telegram.constants import ChatID, ChatType
@@ -15,9 +14,8 @@ from engine.game.model import Account, ChatLocation
 from engine.game.request_id import message_request_id
 from engine.service.core.ordering import SENT, STAMP
 from engine.service.core.requests import Request
+from engine.service.core.updates import find_thread_id
 from engine.service.play.validation import TypedText
-
-_GENERAL_TOPIC_ID: Final = 1
 
 
 def read_request(message: Json) -> Request | None:
@@ -61,11 +59,9 @@ def read_typed_text(message: Json) -> TypedText | None:
 def locate_message(message: Json) -> ChatLocation:
     """Return the chat and topic of a message. The General topic is treated as the main chat."""
     chat = message["chat"]
-    thread_id = message.get("message_thread_id", 0)  # also set for replies outside forums
-    is_in_topic = message.get("is_topic_message") and thread_id != _GENERAL_TOPIC_ID
     return ChatLocation(
         tg_chat_id=chat["id"],
-        thread_id=thread_id if is_in_topic else 0,
+        thread_id=find_thread_id(message),
         title=chat.get("title", ""),
         is_private=chat["type"] == ChatType.PRIVATE,
         has_topics=bool(chat.get("is_forum")),

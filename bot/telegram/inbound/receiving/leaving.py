@@ -40,7 +40,7 @@ class GroupLeaver:
         services = self._services
         if tg_chat_id not in await blocks.read_blocked_groups(services):
             return
-        job_ids = await updates.list_drainable_updates(services, tg_chat_id)
+        job_ids = [job.id for job in await updates.list_drainable_updates(services, tg_chat_id)]
         await services.updates.of(updates.group_of_chat(tg_chat_id)).drain_by_id(job_ids)
         try:
             await self._bot.leave_chat(tg_chat_id)

@@ -1,0 +1,58 @@
+"""An operator can tell rooms apart, and finds a room by what the console shows of it."""
+
+import re
+
+from httpx import AsyncClient
+
+from bot.texts.operators import format_title
+from engine.game.model import ChatLocation
+from engine.game.operations import RoomFilter
+from engine.service.core.context import Services
+from engine.service.core.directory import register_private_room, register_room
+from engine.service.operators import actions
+from engine.service.operators.overview import list_matching_rooms
+from testbed.room import ANA, OLGA
+from tests.bot.web.console.client import read
+from tests.support.databases import on_both
+from tests.support.services import dead_letter_all, open_room
+
+TITLE = "Springfield High School Class of 2019"
+
+
+async def test_every_page_shows_the_whole_title_and_the_topic(
+    services: Services, client: AsyncClient
+) -> None:
+    _, room_id = await open_room(services, -1, TITLE, guesses=1, thread_id=77)
+    await dead_letter_all(services, "KeyError")
+    await actions.set_room_pause(services, OLGA, room_id, is_paused=True)
+    for path in ("", "room", "dead", "history", "confirm"):
+        page = await read(client, path, room=room_id, verb="drain")
+        assert f"{TITLE} (topic 77)" in re.sub("</?bdi>", "", page), path
+
+
+@on_both
+async def test_room_is_found_by_its_displayed_name_and_the_start_of_its_id(
+    services: Services,
+) -> None:
+    locations = [
+        ChatLocation(-1, 7, TITLE),
+        ChatLocation(-8, 77, TITLE),
+        ChatLocation(-2, title="Two  spaces\xa0and\u200b a\u2060 gap"),
+        ChatLocation(-3, title="\u200fمجموعة\u200e الأصدقاء"),
+        ChatLocation(-4, title="👨\u200d👩\u200d👧 ❤\ufe0f [a-z]* \\"),
+        ChatLocation(-5, title="Za\u0301\u0302\u0303\u0304lgo"),
+        ChatLocation(-6, title="Quiz (topic 3)"),
+        ChatLocation(-7, title="Ж" * 128),
+    ]
+    rooms = [await register_room(services, location) for location in locations]
+    rooms.append(await register_private_room(services, ANA))
+
+    async def search(text: str) -> list[str]:
+        return [*await list_matching_rooms(services, RoomFilter(text), 100)]
+
+    for room in rooms:
+        assert await search(format_title(room.title, room.thread_id)) == [room.id], room.title
+        assert room.id in await search(room.id[:8])
+    assert len(await search("springfield high school…")) == 2
+    for text in ("ROM", "rom0", "\u200b\u200b", "Schoolclass"):
+        assert await search(text) == [], text
