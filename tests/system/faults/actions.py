@@ -212,6 +212,7 @@ async def migration(stage: Stage) -> None:
     await stage.step(group.send_service(ana, {"migrate_to_chat_id": supergroup.id}))
     await stage.step(supergroup.send_service(ana, {"migrate_from_chat_id": group.id}))
     await stage.step(supergroup.send(ana, round_.wrong))
+    await stage.step(supergroup.send_service(ana, {"new_chat_title": "Best friends"}))
 
 
 async def read_only_chat(stage: Stage) -> None:
