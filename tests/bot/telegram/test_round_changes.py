@@ -6,11 +6,11 @@ import pytest
 from redis.asyncio import Redis
 
 from bot.settings import Settings
-from engine import ids, redis_keys
+from engine import redis_keys
 from engine.game.messages import AdminAction, GuessResult, Message, ScoredGuess
-from engine.ids import PlayerId
+from engine.game.model import Account
 from engine.service.core.context import Services
-from engine.service.core.directory import read_rooms
+from engine.service.core.directory import read_rooms, register_player
 from engine.service.core.work import unit_of_work
 from engine.service.play.rounds import end_round
 from engine.service.workers import delivery
@@ -197,10 +197,12 @@ async def test_round_end_drops_unsent_scores_but_keeps_reply_to_late_guess(
 ) -> None:
     await start_round(bot, group, ana)
     round_id = (await read_round(bot, group)).id
-    guess = ScoredGuess(("🍎", "🍌", "🍇", "🍒"), 200, "Mira", PlayerId(ids.brand(ids.PLAYER, 1)))
+    mira_id = await register_player(services, Account(1, "Mira"))
+    olga_id = await register_player(services, Account(2, "Olga"))
+    guess = ScoredGuess(("🍎", "🍌", "🍇", "🍒"), 200, "Mira", mira_id)
     scored = GuessResult(guess, "scored", round_id=round_id)
     repeated = GuessResult(guess, "again", round_id=round_id)
-    late = GuessResult(replace(guess, name="Olga"), "late", round_id=round_id)
+    late = GuessResult(replace(guess, name="Olga", player_id=olga_id), "late", round_id=round_id)
     reveal = await end_without_reveal(services, bot, group)
     async with hold_messages(group.telegram, redis):
         await send_late(services, bot, group, scored, repeated, late, reveal)
