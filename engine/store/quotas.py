@@ -66,7 +66,7 @@ async def find_excess_guesses(database: Database, chat_id: ChatId, quota: int) -
         guesses.c.seq.not_in(kept_seqs),
         rounds.c.day.is_(None) | ~guesses.c.is_counted,
     )
-    return list(map(JobId, await _scan_ids(database, excess.limit(count_batch(quota)))))
+    return list(map(JobId, await database.scan_ids(excess.limit(count_batch(quota)))))
 
 
 async def _list_highlighted_seqs(sql: Connection, chat_id: ChatId) -> list[int]:
@@ -95,7 +95,7 @@ async def find_excess_rounds(
     excess = of_chat.where(
         rounds.c.id <= last_id, rounds.c.ended_ms.is_not(None), rounds.c.day.is_(None)
     )
-    return list(map(RoundId, await _scan_ids(database, excess.limit(count_batch(quota)))))
+    return list(map(RoundId, await database.scan_ids(excess.limit(count_batch(quota)))))
 
 
 def _select_in_chat(column: sa.Column[Any], tables: sa.Join, chat_id: ChatId) -> sa.Select[Any]:
@@ -116,13 +116,6 @@ def _select_last_excess(ages: sa.Select[Any], quota: int) -> sa.Select[Any]:
     (age,) = read.subquery().c
     oldest = sa.select(age.label("age")).order_by(age).limit(excess.scalar_subquery()).subquery()
     return sa.select(sa.func.max(oldest.c.age))
-
-
-async def _scan_ids(database: Database, ids: sa.Select[Any]) -> list[str]:
-    # Use a single row, because a thread must reacquire the GIL for each row that SQLite returns.
-    (column,) = ids.subquery().c
-    joined = await database.scan(sa.select(sa.func.aggregate_strings(column, " ")))
-    return sorted((joined or "").split())
 
 
 async def delete_guesses(sql: Connection, job_ids: Collection[JobId]) -> None:
