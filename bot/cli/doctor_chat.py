@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Final, Protocol, cast
 
-from telegram import Bot, ChatFullInfo, ChatMember, ChatMemberRestricted, InlineKeyboardMarkup
+from telegram import Bot, ChatFullInfo, ChatMember, InlineKeyboardMarkup
 from telegram.constants import ChatType, ParseMode
 from telegram.error import ChatMigrated, InvalidToken, TelegramError
 
@@ -21,7 +21,7 @@ from bot.settings import Settings
 from bot.telegram.buttons.keyboards import build_board_keyboard
 from bot.telegram.buttons.links import miniapp_link
 from bot.telegram.client.api import NO_LINK_PREVIEW, AiohttpRequest, open_bot
-from bot.telegram.client.members import is_in_chat
+from bot.telegram.client.members import is_in_chat, is_muted
 from bot.texts.operators import format_title
 from bot.texts.render import Renderer
 from engine.game import rules, themes
@@ -232,7 +232,7 @@ def _find_remedy(status: int, description: str) -> str:
 
 def _may_write(chat: ChatFullInfo, member: ChatMember) -> bool:
     """Return whether both the member and chat permissions let a non-admin send messages."""
-    if isinstance(member, ChatMemberRestricted) and not member.can_send_messages:
+    if is_muted(member):
         return False
     return chat.permissions is None or bool(chat.permissions.can_send_messages)
 
