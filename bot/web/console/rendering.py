@@ -67,6 +67,8 @@ def load_templates() -> Environment:
     templates.globals["SCORING_BATCH"] = SCORING_BATCH
     templates.globals["LIMITS"] = LIMITS
     templates.globals["LOGO_URL"] = LOGO_URL
+    for name in templates.list_templates(["html"]):  # an upgrade may replace the files later
+        templates.get_template(name)
     return templates
 
 
