@@ -1,5 +1,6 @@
 """Pins the newest matching builds of conda-forge. ``make lock-programs`` runs this."""
 
+import argparse
 import asyncio
 
 import rattler
@@ -38,5 +39,6 @@ def _make_virtual_package(name: str, version: str) -> rattler.GenericVirtualPack
 
 
 if __name__ == "__main__":
+    argparse.ArgumentParser(description=__doc__).parse_args()
     for package in (VALKEY, POSTGRES, REDIS_7, BIOME):
         _write_lock(package)

@@ -1,6 +1,8 @@
 """Tests for the plain-text output of ``make tour``."""
 
 import re
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -9,7 +11,8 @@ from rich.cells import cell_len
 
 from bot.errors import ProgramError
 from demo.tour import _Check, _show_checks
-from tests.demo.running import start_demo
+from testbed.waiting import TIMEOUT_S
+from tests.demo.running import ROOT, start_demo
 
 _STORY = (
     r"1\. A player guesses",
@@ -54,3 +57,13 @@ def test_failed_check_fails_the_tour(capsys: pytest.CaptureFixture[str]) -> None
     with pytest.raises(ProgramError, match="a check has failed"):
         _show_checks(checks)
     assert "FAILED  Broken: 2" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("option", "code"), [("--help", 0), ("--tuor", 2)])
+def test_help_or_unknown_option_prints_usage_instead_of_starting(option: str, code: int) -> None:
+    command = [sys.executable, "-m", "demo", option]
+    done = subprocess.run(
+        command, cwd=ROOT, capture_output=True, text=True, timeout=TIMEOUT_S, check=False
+    )
+    assert done.returncode == code
+    assert "[--tour]" in done.stdout + done.stderr
