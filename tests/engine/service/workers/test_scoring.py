@@ -1,18 +1,22 @@
 """What scoring tells the chat, the player who pressed a button, and the Mini App."""
 
 import json
+from collections import Counter
 from dataclasses import replace
+
+import pytest
 
 from engine import redis_keys
 from engine.game.messages import BoardUpdate, GuessResult, Leaderboard, RoundOver, Winner
 from engine.game.request_id import miniapp_request_id
 from engine.service.core.directory import register_player
 from engine.service.core.requests import Request
+from engine.service.operators.actions import set_plan, set_room_limits
 from engine.service.play.intake import GuessIntake
 from engine.service.workers.scoring import PressAnswer, ScoreWorker, score_guesses
 from engine.store import rounds
 from engine.store.privacy import NO_NAME
-from testbed.room import ANA, BEN, Room, score_all, unsent
+from testbed.room import ANA, BEN, OLGA, Room, score_all, unsent
 from testbed.waiting import wait_until
 from tests.engine.service.deleting import finish_deletions, press_delete
 from tests.engine.service.play.spelling import play, send, spell
@@ -40,7 +44,7 @@ async def test_each_typed_guess_gets_its_outcome_as_a_reply(room: Room) -> None:
     assert reveal.reply_to_id == 7
     assert await room.services.messages.count_jobs() == len(await unsent(room.services))
     read_metric = room.services.metrics.registry.get_sample_value
-    assert read_metric("codemojex_guesses_total", {"outcome": "best"}) == 2
+    assert read_metric("codemojex_guesses_total", {"outcome": "best", "plan": "none"}) == 2
     assert read_metric("codemojex_guess_seconds_count", {"rooms": "quiet"}) == 7
     assert room.services.metrics.scored_by_room.total() == 7
 
@@ -150,3 +154,23 @@ async def test_deleteme_removes_the_name_from_results_that_share_a_row(room: Roo
     await finish_deletions(room.services)
     first, *_ = await room.messages(GuessResult)
     assert [each.guess.name for each in first.earlier] == [NO_NAME]
+
+
+async def test_scored_guesses_are_counted_by_plan_with_a_limited_number_of_labels(
+    room: Room, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("engine.service.core.metrics._MAX_PLANS", 2)
+    services = room.services
+    await room.post("/newgame")
+    room_id = (await room.round()).room_id
+    for plan in ("gold", "silver", "tin", "lead", "gold", None):
+        if plan is not None:
+            await set_plan(services, OLGA, plan, {})
+        await set_room_limits(services, OLGA, room_id, {"plan": plan})
+        await room.post(await room.wrong())
+        await score_all(services)
+    counts = Counter()
+    (metric,) = services.metrics.registry.restricted_registry(["codemojex_guesses_total"]).collect()
+    for sample in metric.samples:
+        counts[sample.labels["plan"]] += sample.value
+    assert counts == {"gold": 2, "silver": 1, "_other": 2, "none": 1}
