@@ -131,6 +131,7 @@ async def test_slow_api_response_does_not_duplicate_the_board(
     services: Services, bot: Settings, group: Chat, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _, wrong = await start_round(bot, group, group.owner)
+    await wait_until_idle(group.telegram, services.redis)
     monkeypatch.setattr("bot.telegram.client.api._TIMEOUT_S", 0.1)  # the timeout of other calls
     group.telegram.faults.append(Fault(chat=group, times=2, delay_ms=300))
     for _ in ("edited", "moved"):

@@ -110,10 +110,10 @@ async def test_second_poller_exits_even_if_startup_check_misses_the_conflict(
     group: Chat,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    monkeypatch.setattr(poller_election, "_NEWCOMER_S", 0)  # the running bot is no newcomer
     async with run_bot():
         await assert_answers(group)
         newcomer = build_poller(services, other_program)
-        monkeypatch.setattr(poller_election, "_NEWCOMER_S", 0)  # the running bot is no newcomer
         monkeypatch.setattr(newcomer._election, "_is_newcomer", lambda: True)
         with pytest.raises(ProgramError, match="another process is already polling"):
             await newcomer.run(asyncio.Event())
