@@ -15,7 +15,7 @@ from engine.service.core.metrics import ExceededLimit
 from engine.service.core.requests import Request, notify_of_flood
 
 
-class RejectedUpdates:
+class OverflowReporter:
     """Reports updates that were dropped because a queue or Redis is full."""
 
     def __init__(self, services: Services) -> None:
@@ -30,17 +30,17 @@ class RejectedUpdates:
         for envelope in one_per_chat.values():
             self._services.background.spawn(self._notify_chat(envelope))
 
-    async def _notify_chat(self, rejected: Envelope) -> None:
-        message = rejected.content.get("message") if rejected.is_press else rejected.content
+    async def _notify_chat(self, dropped: Envelope) -> None:
+        message = dropped.content.get("message") if dropped.is_press else dropped.content
         if message is None:
             return
         # The ignore-list check below queries the database, so run it once per minute per sender.
-        sender = rejected.tg_chat_id, rejected.tg_sender_id
+        sender = dropped.tg_chat_id, dropped.tg_sender_id
         if sender in self._checked_senders:
             return
         self._checked_senders[sender] = None
-        account = Account(rejected.tg_sender_id, name="")
-        request_id = flood_request_id(rejected.update["update_id"])
+        account = Account(dropped.tg_sender_id, name="")
+        request_id = flood_request_id(dropped.update["update_id"])
         request = Request(locate_message(message), account, request_id)
         if not await is_ignored(self._services, request):
             await notify_of_flood(self._services, request, Rejection(Reason.FLOODED))
