@@ -47,7 +47,7 @@ async def find_card(services: Services, chat_id: ChatId, day: int) -> Card | Non
     saved = await services.redis.get(redis_keys.card(chat_id, day))
     if not saved:
         return None
-    *_, tg_chat_id, message_id, is_digest = json.loads(saved)  # 0.12.0 stored a room ID first
+    *_, tg_chat_id, message_id, is_digest = json.loads(saved)  # a room ID may come first
     return Card(tg_chat_id, message_id, is_digest)
 
 

@@ -84,14 +84,6 @@ class HeartbeatRecord:
     webhook_rejection: str | None = None
 
 
-_JSON_KEYS: Final = {name: name for name in HeartbeatRecord.__slots__} | {
-    "scoring_latency": "guess_times",
-    "reply_latency": "answer_times",
-    "webhook_rejection": "webhook_refusal",
-}
-"""The stored key of each field. The keys never change, because other versions read them too."""
-
-
 class LatencyWindow:
     """A one-minute sliding window over a latency histogram."""
 
@@ -160,7 +152,7 @@ class Heartbeat:
         record.polling_behind_ms = self._metrics.polling_behind_ms if is_polling else 0
         minutes = _REJECTION_MINUTES if record.rejections else 1
         expires_ms = max([now_ms + minutes * _MINUTE_MS, *record.events.values()])
-        text = json.dumps({key: getattr(record, name) for name, key in _JSON_KEYS.items()})
+        text = json.dumps({name: getattr(record, name) for name in HeartbeatRecord.__slots__})
         key = redis_keys.heartbeat(node)
         ttl_ms = expires_ms - now_ms
         return bool(await write_even_if_full(self._redis, "SET", key, text, "PX", ttl_ms, *options))
@@ -271,9 +263,9 @@ async def read_records(redis: RedisClient) -> list[HeartbeatRecord]:
 
 
 def _parse_record(text: bytes) -> HeartbeatRecord:
-    """Parse a heartbeat from JSON, ignoring unknown fields added by newer versions."""
+    """Parse a heartbeat from JSON, ignoring unknown fields."""
     fields = json.loads(text)
-    known = {name: fields[key] for name, key in _JSON_KEYS.items() if key in fields}
+    known = {name: fields[name] for name in HeartbeatRecord.__slots__ if name in fields}
     return HeartbeatRecord(**known)
 
 

@@ -30,7 +30,6 @@ from engine.service.core import cards
 from engine.service.core.context import Services
 from engine.service.core.directory import register_room
 from engine.service.core.heartbeat import read_processes, read_records
-from engine.service.core.metrics import RoomLoad
 from engine.service.workers.delivery import DeliveryWorker
 from engine.store.database import Database
 from engine.store.privacy import NO_NAME
@@ -150,11 +149,10 @@ async def test_old_installation_record_still_identifies_the_bot(upgraded: Servic
 
 
 @on_sqlite
-async def test_old_heartbeat_reports_both_latencies(upgraded: Services) -> None:
+async def test_old_heartbeat_reports_its_scored_guesses(upgraded: Services) -> None:
     written_ms = min(record.written_ms for record in await read_records(upgraded.redis))
     processes = await read_processes(upgraded.redis, written_ms)
-    assert processes.scoring_latency[RoomLoad.QUIET].total() == 3
-    assert processes.reply_latency[RoomLoad.QUIET] == {800: 1}
+    assert processes.scored.total() == 3
 
 
 @on_sqlite

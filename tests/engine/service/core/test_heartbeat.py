@@ -39,7 +39,7 @@ async def test_heartbeats_from_older_and_newer_versions_are_readable(services: S
     record = {
         "roles": ["worker"],
         "written_ms": services.clock.now_ms(),
-        "guess_times": {"quiet": [[20, 3]]},
+        "scoring_latency": {"quiet": [[20, 3]]},
         "new_field": 1,
     }
     await services.redis.set(redis_keys.heartbeat(services.ids.node), json.dumps(record))
