@@ -20,7 +20,7 @@ from typing import Any, Final
 from unittest.mock import patch
 from weakref import WeakKeyDictionary
 
-import greenlet  # type: ignore[import-untyped]
+import greenlet
 from redis.asyncio.client import Pipeline, PubSub
 from redis.exceptions import (
     ConnectionError as RedisConnectionError,

@@ -33,7 +33,7 @@ async def add_user(redis: Redis, redis_server: EmbeddedValkey) -> AsyncIterator[
     """Create a user with some ACL rules, and return its URL."""
 
     async def add(rules: str) -> str:
-        await redis.execute_command("ACL SETUSER bot on >hunter2", *rules.split())  # type: ignore[no-untyped-call]
+        await redis.execute_command("ACL SETUSER bot on >hunter2", *rules.split())
         return redis_server.url.replace("://", "://bot:hunter2@")
 
     yield add

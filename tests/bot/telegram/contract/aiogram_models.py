@@ -49,7 +49,7 @@ def check_call(call: Json) -> list[str]:
         return [f"{name}: aiogram doesn't know this method"]
     mismatches = validate(name, method, decode_parameters(method, call["parameters"]))
     if call["response"] is not None:
-        response_model = Response[method.__returning__]  # type: ignore[name-defined]
+        response_model = Response[method.__returning__]
         mismatches += validate(f"response of {name}", response_model, call["response"])
     return mismatches
 

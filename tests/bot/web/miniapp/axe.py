@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from axe_playwright_python.async_playwright import Axe  # type: ignore[import-untyped]
-from axe_playwright_python.base import AxeResults  # type: ignore[import-untyped]
+from axe_playwright_python.async_playwright import Axe
+from axe_playwright_python.base import AxeResults
 from playwright.async_api import Page
 
 _CHECK_COLOURS: Final = """axe.run({

@@ -48,5 +48,5 @@ async def test_refusal_by_a_hosted_redis_is_logged_once_as_an_outage(
 async def test_faulty_command_is_still_a_bug(redis: Redis, command: str) -> None:
     await redis.set("text", "abc")
     with pytest.raises(ResponseError) as raised:
-        await redis.execute_command(*command.split())  # type: ignore[no-untyped-call]
+        await redis.execute_command(*command.split())
     assert is_bug(raised.value)
