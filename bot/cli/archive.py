@@ -10,7 +10,8 @@ from contextlib import closing
 from dataclasses import dataclass
 from importlib.metadata import version
 from pathlib import Path
-from typing import Final
+from tempfile import TemporaryDirectory
+from typing import Any, Final
 from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile
 
 from bot.errors import ProgramError
@@ -22,6 +23,8 @@ from engine.store.sqlite import find_corruption
 
 _MANIFEST: Final = "manifest.json"
 _KEYS: Final = "redis.jsonl"
+_SNAPSHOT: Final = "valkey.rdb"
+"""Backups of versions 0.2 to 0.5 hold this file instead of the manifest and the key dump."""
 _READ_ERRORS: Final = (
     OSError,
     BadZipFile,
@@ -99,8 +102,12 @@ def _save_keys(settings: Settings, redis_url: str, folder: Path) -> int:
         (home / valkey.SNAPSHOT).unlink(missing_ok=True)
     binary = settings.valkey_server or valkey.choose_server(home)
     with valkey.EmbeddedValkey(folder, binary=binary) as server:
-        redis_dump.save_keys(server.url, folder / _KEYS)
-        return asyncio.run(_count_jobs(server.url))
+        return _dump_keys(server.url, folder)
+
+
+def _dump_keys(redis_url: str, folder: Path) -> int:
+    redis_dump.save_keys(redis_url, folder / _KEYS)
+    return asyncio.run(_count_jobs(redis_url))
 
 
 async def _count_jobs(redis_url: str) -> int:
@@ -108,16 +115,16 @@ async def _count_jobs(redis_url: str) -> int:
         return await redis_dump.count_jobs(redis)
 
 
-def unpack(file: Path, folder: Path) -> Unpacked:
+def unpack(settings: Settings, file: Path, folder: Path) -> Unpacked:
     """Extract a backup into ``folder`` and validate it.
 
     Raises:
-        ProgramError: If the file is unreadable, corrupt or from an unsupported version, or if the
+        ProgramError: If the file is unreadable, corrupt or from a newer version, or if the
             disk is full.
     """
     try:
         with ZipFile(file) as archive:
-            unpacked = _extract(archive, folder)
+            unpacked = _extract(settings, archive, folder)
     except _READ_ERRORS as error:
         raise ProgramError(
             f"cannot restore {file} ({error}); check that it is a complete backup, and that there "
@@ -131,19 +138,12 @@ def unpack(file: Path, folder: Path) -> Unpacked:
     return unpacked
 
 
-def _extract(archive: ZipFile, folder: Path) -> Unpacked:
-    if "valkey.rdb" in archive.namelist():  # Valkey would load this snapshot unchecked
-        raise ProgramError(
-            f"{archive.filename} has the backup format of Codemojex 0.5 and older; restore it with "
-            "0.12.0 first, and make a new backup"
-        )
-    manifest = json.loads(archive.read(_MANIFEST))
-    if _parse_version(manifest["version"]) > _parse_version(version("codemojex")):
-        raise ProgramError(
-            f"{archive.filename} was created by Codemojex {manifest['version']}, which is newer "
-            f"than this version ({version('codemojex')}); upgrade first"
-        )
-    archive.extractall(folder, [SQLITE_FILE, _KEYS])
+def _extract(settings: Settings, archive: ZipFile, folder: Path) -> Unpacked:
+    if _SNAPSHOT in archive.namelist():
+        manifest = _convert_snapshot(settings, archive, folder)
+    else:
+        manifest = _extract_keys(archive, folder)
+    archive.extract(SQLITE_FILE, folder)
     redis_dump.check_commands(folder / _KEYS)
     return Unpacked(
         database=folder / SQLITE_FILE,
@@ -152,6 +152,37 @@ def _extract(archive: ZipFile, folder: Path) -> Unpacked:
         job_count=manifest["jobs"],
         checksum="-".join(str(member.CRC) for member in archive.infolist()),
     )
+
+
+def _extract_keys(archive: ZipFile, folder: Path) -> dict[str, Any]:
+    """Extract the key dump into ``folder``, and return the manifest."""
+    manifest: dict[str, Any] = json.loads(archive.read(_MANIFEST))
+    if _parse_version(manifest["version"]) > _parse_version(version("codemojex")):
+        raise ProgramError(
+            f"{archive.filename} was created by Codemojex {manifest['version']}, which is newer "
+            f"than this version ({version('codemojex')}); upgrade first"
+        )
+    archive.extract(_KEYS, folder)
+    return manifest
+
+
+def _convert_snapshot(settings: Settings, archive: ZipFile, folder: Path) -> dict[str, Any]:
+    """Dump the keys of the archive's snapshot into ``folder``, and return a manifest for them."""
+    # Load it as an RDB file, because Valkey would run any commands in an append-only file.
+    options = {"appendonly": "no", "dbfilename": _SNAPSHOT, "sanitize-dump-payload": "yes"}
+    with TemporaryDirectory(dir=folder) as name:
+        scratch = Path(name)
+        archive.extract(_SNAPSHOT, scratch)
+        binary = settings.valkey_server or valkey.provide_server()
+        try:
+            with valkey.EmbeddedValkey(scratch, binary=binary, options=options) as server:
+                job_count = _dump_keys(server.url, folder)
+        except ProgramError as error:
+            raise ProgramError(
+                f"cannot load the snapshot in {archive.filename}; restore another backup, or set "
+                f"CODEMOJEX_VALKEY_SERVER to the server that wrote it. The cause: {error}"
+            ) from None
+    return {"was_running": True, "jobs": job_count}  # only a running bot could write this format
 
 
 def _parse_version(text: str) -> list[int]:
