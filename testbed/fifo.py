@@ -9,9 +9,30 @@ from dataclasses import replace
 from typing import Any, Final
 from unittest.mock import patch
 
-from engine.lanes import NO_CAP, Admission, Job, Lanes, Submission
+from engine.lanes import NO_CAP, Admission, Depth, Inspector, Job, Lanes, Record, State, Submission
 
 FIFO_GROUP: Final = "ROM00000000001"
+
+
+class _FifoInspector(Inspector):
+    """Also finds the jobs of a group in the FIFO lane, so that a round's end can wait for them."""
+
+    async def browse(
+        self, state: State, group: str | None = None, count: int = 100
+    ) -> list[Record]:
+        records = await super().browse(state, group, count)
+        if group in {None, FIFO_GROUP}:
+            return records
+        shared = map(_unwrap_record, await super().browse(state, FIFO_GROUP, NO_CAP))
+        records += [record for record in shared if record.group == group]
+        return records[:count]
+
+    async def depth(self, group: str) -> Depth:
+        # Jobs move in this direction. In another order, one that moves on could be missed.
+        scheduled = await self.browse(State.SCHEDULED, group, NO_CAP)
+        waiting = await self.browse(State.WAITING, group, NO_CAP)
+        in_flight = await self.browse(State.IN_FLIGHT, group, NO_CAP)
+        return Depth(len(waiting), len(scheduled), len(in_flight))
 
 
 class FifoLanes(Lanes):
@@ -19,6 +40,10 @@ class FifoLanes(Lanes):
 
     The mode is stored in Redis, so a change applies immediately in every process.
     """
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self.inspector = _FifoInspector(self._scripts, self.ceiling)  # type: ignore[misc]
 
     async def switch(self, *, is_fifo: bool) -> None:
         """Turn FIFO mode on or off. Jobs that are already queued can still be claimed."""
@@ -57,8 +82,16 @@ def _wrap(job: Submission) -> Submission:
 def _unwrap(job: Job) -> Job:
     if job.group != FIFO_GROUP:
         return job
-    group, lane, payload = job.payload.split(b" ", 2)
-    return job._replace(group=group.decode(), lane=lane.decode(), payload=payload)
+    return job._replace(**_read_wrapped_fields(job.payload))
+
+
+def _unwrap_record(record: Record) -> Record:
+    return replace(record, **_read_wrapped_fields(record.payload))
+
+
+def _read_wrapped_fields(wrapped: bytes) -> dict[str, Any]:
+    group, lane, payload = wrapped.split(b" ", 2)
+    return {"group": group.decode(), "lane": lane.decode(), "payload": payload}
 
 
 @contextmanager

@@ -1,0 +1,58 @@
+"""The game's rules hold in FIFO mode too, where all rooms share one group of the guess queue."""
+
+from collections.abc import AsyncIterator
+
+import pytest
+
+from bot.runtime.queues import GUESS_QUEUE
+from bot.runtime.startup import open_services
+from bot.settings import load_settings
+from engine.game.messages import RoundOver
+from engine.service.core.context import Services
+from engine.service.workers.scoring import score_guesses
+from testbed.fifo import FifoLanes, replace_queues
+from testbed.room import ANA, BEN, Room, score_all
+
+
+@pytest.fixture
+async def services(redis_url: str, migrated_database_url: str) -> AsyncIterator[Services]:
+    with replace_queues({GUESS_QUEUE: FifoLanes}):
+        async with open_services(load_settings(), redis_url, migrated_database_url) as opened:
+            (queue,) = opened.guesses.queues
+            assert isinstance(queue, FifoLanes)
+            await queue.switch(is_fifo=True)
+            yield opened
+
+
+async def test_queued_correct_guess_wins_despite_endgame(room: Room) -> None:
+    await room.post("/newgame")
+    await room.post(await room.secret(), ANA)
+    await room.post("/endgame")
+    await score_all(room.services)
+    (over,) = await room.messages(RoundOver)
+    assert over.winner == "Ana"
+
+
+async def test_endgame_does_not_wait_for_guesses_of_other_rooms(room: Room) -> None:
+    flooding = Room(room.services, -1002)
+    await flooding.post("/newgame")
+    await flooding.post(await flooding.wrong())
+    await room.post("/newgame")
+    await room.post("/endgame")
+    assert await room.is_over()
+
+
+async def test_first_correct_guess_wins_if_a_later_one_was_enqueued_before_it(room: Room) -> None:
+    (queue,) = room.services.guesses.queues
+    await room.post("/newgame")
+    await room.post(await room.secret(), ANA)
+    (first,) = await queue.claim(1, 30_000)
+    await queue.complete([first])
+    await room.post(await room.secret(), BEN)
+    # A button press is delayed like this, because it passes through the update queue.
+    await queue.enqueue(first.group, first.id, first.payload, lane=first.lane)
+
+    await score_guesses(room.services, await queue.claim(1, 30_000))
+
+    (over,) = await room.messages(RoundOver)
+    assert over.winner == "Ana"
