@@ -12,7 +12,7 @@ from typing import Final
 
 from loadtest.__main__ import EXIT_CODES, main
 
-_FLOOD: Final = "--scenario guesses --rooms 10 --rate 50 --duration 3"
+_FLOOD: Final = "--scenario guesses --rate 50 --duration 6"
 """This load fits within the queue caps, so even a slow bot must not reject any guess."""
 
 

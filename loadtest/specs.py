@@ -7,8 +7,10 @@ from typing import Final
 
 from engine.service.core.limits import DEFAULT_CEILING
 from loadtest.scenarios import (
+    MIN_SAMPLES,
     MUST_READ_RATE,
     SCENARIOS,
+    UPDATES_PER_POLL,
     VARIANTS,
     Scenario,
     ScenarioName,
@@ -27,6 +29,10 @@ _QUIET_INTERVAL_S: Final = 6
 """Seconds between guesses in a quiet room, well within the limit of 18 messages/min per group."""
 _MAX_QUIET_RATE: Final = 10
 """The maximum total guesses/s from quiet rooms. It is kept low to leave CPU time for the flood."""
+_SPARE_SAMPLES: Final = 5
+"""Quiet guesses near the start or end of a phase may count towards another phase."""
+_THROTTLED_BATCHES_PER_S: Final = 8
+"""A throttled room waits 50 ms after each batch, and up to 50 ms for an idle process."""
 _OVERHEAD_S: Final = 25
 """The approximate startup and shutdown time of a run on two cores."""
 
@@ -68,6 +74,10 @@ class RunSpec:
         return SCENARIOS[self.scenario]
 
     @property
+    def total_players(self) -> int:
+        return self.players * self.flooding_rooms
+
+    @property
     def worker_count(self) -> int:
         """The number of worker processes to start."""
         if self.setup != "workers":
@@ -92,6 +102,13 @@ class RunSpec:
     @property
     def has_lowered_ceiling(self) -> bool:
         return self.ceiling is not None and self.ceiling < DEFAULT_CEILING
+
+    @property
+    def throttled_rate(self) -> float:
+        """The guesses/s that the flooding rooms can count on, if a lowered ceiling limits them."""
+        if self.ceiling is None or not self.has_lowered_ceiling:
+            return math.inf
+        return self.ceiling * _THROTTLED_BATCHES_PER_S * self.flooding_rooms
 
     @property
     def name(self) -> str:
@@ -172,11 +189,27 @@ class RunSpec:
 
     @property
     def baseline_s(self) -> float:
-        return min(max(self.duration_s / 2, 10), 60)
+        return max(min(self.duration_s / 2, 60), 10, self.sampling_s)
 
     @property
     def quiet_interval_s(self) -> float:
         return max(_QUIET_INTERVAL_S, self.rooms / _MAX_QUIET_RATE)
+
+    @property
+    def quiet_rate(self) -> float:
+        """The guesses per second from all quiet rooms together."""
+        return self.rooms / self.quiet_interval_s
+
+    @property
+    def sampling_s(self) -> int:
+        """The seconds that the quiet rooms need to send enough guesses for a latency percentile."""
+        sending_s = (MIN_SAMPLES + _SPARE_SAMPLES) * self.quiet_interval_s / self.rooms
+        return math.ceil(sending_s + self.allow_for_network_ms() / 1000)
+
+    def allow_for_network_ms(self, updates: int = 1) -> int:
+        """Return the network allowance: one round trip per poll, plus the poll in progress."""
+        polls = math.ceil(updates / UPDATES_PER_POLL)
+        return (polls + 1) * self.round_trip_ms
 
     @property
     def expected_s(self) -> float:
