@@ -28,6 +28,8 @@ _MAX_BACKLOG_RATE: Final = 150
 """Guesses per second. The fair queue scores about 400, and must catch up in twice the FIFO time."""
 _MAX_BACKLOG_DURATION_S: Final = 40
 """In a longer flood, under 5% of quiet guesses may wait 5 s, which invalidates the FIFO control."""
+_SLOW_MODE_GUESSES: Final = 5
+"""Slow mode rejects the second repost of a board, and a board is reposted after two guesses."""
 _MAX_CROWD_WITH_ROUND_TRIP: Final = 500
 """A quiet guess waits one round trip per 100 players, and may take five times its baseline."""
 
@@ -123,8 +125,9 @@ def _list_rate_ranges(spec: RunSpec) -> list[_Range]:
         reason = "its slowed database must also clear the backlog"
         ranges.append(_Range(reason, highest=_MAX_BACKLOG_RATE))
     if spec.scenario == "slow-mode":
-        reason = f"each flooding room must need several replies within {SLOW_MODE_S} s"
-        ranges.append(_Range(reason, lowest=math.ceil(3 * spec.flooding_rooms / SLOW_MODE_S)))
+        reason = f"each flooding room needs {_SLOW_MODE_GUESSES} guesses within {SLOW_MODE_S} s"
+        lowest = math.ceil(_SLOW_MODE_GUESSES * spec.flooding_rooms / SLOW_MODE_S)
+        ranges.append(_Range(reason, lowest=lowest))
     return ranges
 
 

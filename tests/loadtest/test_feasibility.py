@@ -31,7 +31,7 @@ def test_baseline_and_flood_are_long_enough_for_the_number_of_quiet_rooms(rooms:
         ("overload --round-trip 100", "rate", 740),
         ("guesses --round-trip 1000", "rate", 65),
         ("miniapp --round-trip 1000", "rate", 500),
-        ("slow-mode --flooding-rooms 100", "rate", 30),
+        ("slow-mode --flooding-rooms 100", "rate", 50),
         ("pause --via webhook", "round_trip_ms", 0),
     ],
 )
@@ -46,7 +46,7 @@ def test_default_adapts_to_the_other_options(line: str, field: str, value: int) 
         ("backlog --rate 1000 --round-trip 100", "--rate 150 or less"),
         ("slow-cpu --rate 1000", "--rate 250 or less"),
         ("overload --rate 3000 --round-trip 100", "--rate 740 or less"),
-        ("slow-mode --rate 1", "--rate 6 or more"),
+        ("slow-mode --rate 1", "--rate 10 or more"),
         ("guesses --duration 1", "--duration 6 or more"),
         ("guesses --duration 15 --rooms 10", "--duration 33 or more"),
         ("overload --duration 1", "--duration 21 or more"),
