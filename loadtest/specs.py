@@ -7,8 +7,10 @@ from typing import Final
 
 from engine.service.core.limits import DEFAULT_CEILING
 from loadtest.scenarios import (
+    BACKLOG,
     MIN_SAMPLES,
     MUST_READ_RATE,
+    PLAYER_CAP,
     SCENARIOS,
     UPDATES_PER_POLL,
     VARIANTS,
@@ -214,7 +216,19 @@ class RunSpec:
     @property
     def expected_s(self) -> float:
         """The estimated run time in seconds. The run takes longer if a backlog clears slowly."""
-        return self.quiet_interval_s + self.baseline_s + self.duration_s + _OVERHEAD_S
+        phases_s = self.quiet_interval_s + self.baseline_s + self.duration_s
+        return phases_s + self._draining_s + _OVERHEAD_S
+
+    @property
+    def _draining_s(self) -> float:
+        """The estimated time that throttled rooms need after the flood to score their guesses."""
+        if self.flood.sends != "guesses":
+            return 0
+        queued = self.rate * self.duration_s
+        if self.scenario == "backlog":
+            queued += BACKLOG
+        queued = min(queued, self.total_players * PLAYER_CAP)
+        return max(queued / self.throttled_rate - self.duration_s, 0)
 
 
 def describe_duration(specs: Iterable[RunSpec]) -> str:
