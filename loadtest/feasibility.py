@@ -61,8 +61,6 @@ def fit_rate(spec: RunSpec) -> RunSpec:
 def fit_duration(spec: RunSpec) -> RunSpec:
     """Return the spec with its default duration extended as far as its checks need."""
     durations_s = [allowed.lowest for allowed in _list_duration_ranges(spec)]
-    if spec.may_shed and spec.scenario != "miniapp":
-        durations_s.append(MAX_CATCH_UP_S + spec.sampling_s)
     if spec.may_shed and spec.scenario == "pause":  # /pause is sent halfway through
         durations_s.append(2 * MAX_CATCH_UP_S)
     return replace(spec, duration_s=max(spec.duration_s, *durations_s))
@@ -134,8 +132,8 @@ def _list_rate_ranges(spec: RunSpec) -> list[_Range]:
 def _list_duration_ranges(spec: RunSpec) -> list[_Range]:
     reason = f"--rooms {spec.rooms} takes that long to give {MIN_SAMPLES} latency samples"
     ranges = [_Range(reason, lowest=spec.sampling_s)]
-    if spec.scenario == "overload" and spec.may_shed:
-        reason = f"latency is measured after polling has had {MAX_CATCH_UP_S} s to catch up"
+    if spec.may_shed and spec.scenario != "miniapp":
+        reason = f"above --rate {MUST_READ_RATE}, polling first gets {MAX_CATCH_UP_S} s to catch up"
         ranges.append(_Range(reason, lowest=MAX_CATCH_UP_S + spec.sampling_s))
     if spec.scenario == "burst":
         scoring_s = math.ceil((MAX_BURST_MS + spec.allow_for_network_ms(BURST)) / 1000)

@@ -50,6 +50,7 @@ def test_default_adapts_to_the_other_options(line: str, field: str, value: int) 
         ("guesses --duration 1", "--duration 6 or more"),
         ("guesses --duration 15 --rooms 10", "--duration 33 or more"),
         ("overload --duration 1", "--duration 21 or more"),
+        ("guesses --rate 10000 --duration 6", "--duration 21 or more"),
         ("burst --duration 6 --round-trip 100", "--duration 7 or more"),
         ("slow-mode --duration 6", "--duration 10 or more"),
         ("backlog --duration 60", "--duration 40 or less"),
