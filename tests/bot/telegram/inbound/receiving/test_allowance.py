@@ -277,4 +277,4 @@ def test_unknown_accounts_get_no_free_texts_and_use_bounded_memory(accounts: int
     bot.receive(flood(1_500, 30, accounts=accounts), play("ordinary", 1, 5, 30))
     assert bot.find_max_delay_s(since_s=20) < 0.7
     assert bot.count_dropped("ordinary") == 0
-    assert len(bot.shedder._sender_texts) == MAX_KEYS
+    assert len(bot.shedder._sender_text_rates) == MAX_KEYS
