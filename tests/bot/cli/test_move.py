@@ -256,7 +256,7 @@ async def test_only_an_unfinished_restore_is_overwritten(
     await redis.set(redis_keys.RESTORE, "copying")  # the SQL rows are from another restore
     assert "DATABASE_URL already contains game data" in (await codemojex("restore game.zip")).error
     with TemporaryDirectory() as folder:
-        checksum = archive.unpack(backup, Path(folder)).checksum
+        checksum = archive.unpack(load_settings(), backup, Path(folder)).checksum
     await redis.set(redis_keys.RESTORE, checksum)  # killed right after the commit
     assert "has not finished" in (await codemojex("worker")).error
     assert "already copied and verified all data" in (await codemojex("restore game.zip")).out
