@@ -5,8 +5,8 @@ import sys
 from typing import Final
 
 from bot.errors import ProgramError
+from loadtest.checks import Status
 from loadtest.options import Options, UsageError, parse_options
-from loadtest.verdict import Status
 
 EXIT_CODES: Final = {Status.PASS: 0, Status.FAIL: 1, Status.INCONCLUSIVE: 3}
 
