@@ -3,48 +3,71 @@
 They are in different groups of the update queue, which are handled concurrently.
 """
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from typing import Final
+
+from cachetools import LRUCache
 
 from bot.telegram.inbound.parsing.envelopes import FOLLOWS_PAUSE, RECEIVED, Envelope
 from engine.service.core import ordering, updates
 from engine.service.core.context import Services
 
-_MAX_FOLLOWER_WAIT_MS: Final = 10_000
-"""How long an update waits for an earlier pause, which covers the lease of a crashed process."""
+_MAX_WAIT_MS: Final = 10_000
+"""The longest wait for an earlier update, which covers the lease of a crashed process."""
 
 
 class PauseOrder:
-    """Decides which updates of a batch must wait for the other group of their chat."""
+    """Decides which updates of a batch must wait for the other group of their chat.
 
-    def __init__(self, services: Services) -> None:
+    ``running_groups`` are the groups whose batches this process is handling at the moment.
+    """
+
+    def __init__(self, services: Services, running_groups: Container[str]) -> None:
         self._services = services
-        self._first_batch_ms: int | None = None
+        self._running_groups = running_groups
+        self._waiting_since_ms = LRUCache[str, int](10_000)
+        """When each group began to wait, so that an outage before then doesn't use up the wait.
+
+        All updates that were queued at that time share one wait.
+        """
 
     async def count_ready(self, group: str, envelopes: Sequence[Envelope]) -> int:
         """Count the leading updates that can be handled now. Usually does no I/O."""
         now_ms = self._services.clock.now_ms()
-        self._first_batch_ms = self._first_batch_ms or now_ms
         for index, envelope in enumerate(envelopes):
-            if not _may_overtake(envelope):
-                continue
-            since_ms = max(envelope.content[RECEIVED], self._first_batch_ms)  # skips a downtime
-            if await self._should_wait(group, envelope, waited_ms=now_ms - since_ms):
+            if _may_overtake(envelope) and await self._should_wait(group, envelope, now_ms):
                 return index
         return len(envelopes)
 
-    async def _should_wait(self, group: str, envelope: Envelope, waited_ms: int) -> bool:
+    async def _should_wait(self, group: str, envelope: Envelope, now_ms: int) -> bool:
+        received_ms = envelope.content[RECEIVED]
+        waited_ms = now_ms - received_ms
+        since_ms = self._waiting_since_ms.get(group, 0)
+        if since_ms < received_ms:
+            since_ms = now_ms
         if updates.is_urgent(group):
-            # A pause waits only briefly, because the updates that wait for it may be in the way.
+            # A pause waits only briefly, so that slow handlers can't keep an admin from acting.
             other_group = updates.group_of_chat(envelope.tg_chat_id)
-            max_wait_ms = ordering.FLOOD_WAIT_MS
+            patience_ms = ordering.FLOOD_WAIT_MS
+            if waited_ms < _MAX_WAIT_MS and await self._is_leased_elsewhere(other_group):
+                since_ms = now_ms  # that process may have crashed
         else:
             other_group = updates.urgent_group_of_chat(envelope.tg_chat_id)
-            max_wait_ms = _MAX_FOLLOWER_WAIT_MS
-        stamp = envelope.content[ordering.STAMP]
+            patience_ms = _MAX_WAIT_MS
+        self._waiting_since_ms[group] = since_ms
         return await ordering.should_wait(
-            self._services, other_group, stamp, waited_ms=waited_ms, max_wait_ms=max_wait_ms
+            self._services,
+            other_group,
+            envelope.content[ordering.STAMP],
+            waited_ms=waited_ms,
+            max_wait_ms=since_ms + patience_ms - received_ms,
         )
+
+    async def _is_leased_elsewhere(self, group: str) -> bool:
+        if group in self._running_groups:
+            return False
+        depth = await self._services.updates.of(group).inspector.depth(group)
+        return depth.in_flight > 0
 
 
 def _may_overtake(envelope: Envelope) -> bool:
