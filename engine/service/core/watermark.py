@@ -21,6 +21,7 @@ class Watermark:
     def __init__(self, services: Services) -> None:
         self._services = services
         self._behind_since_ms: int | None = None
+        self._recorded_ms = 0
         self._saved_ms = 0
 
     async def start(self) -> None:
@@ -33,9 +34,11 @@ class Watermark:
         ``at_ms`` is when it arrived, as a ``QueueClock.now_ms`` timestamp. Set ``is_caught_up`` if
         no more updates were pending.
         """
+        follows_outage = at_ms - self._recorded_ms > _MAX_CATCH_UP_MS
+        self._recorded_ms = at_ms
         if is_caught_up:
             self._behind_since_ms = None
-        elif self._behind_since_ms is None:
+        elif self._behind_since_ms is None or follows_outage:
             self._behind_since_ms = at_ms
         if self._behind_since_ms is not None and at_ms < self._behind_since_ms + _MAX_CATCH_UP_MS:
             return
