@@ -131,3 +131,23 @@ async def test_oldest_rounds_are_deleted_without_changing_wins_or_stars(
     assert (await room.messages(Leaderboard))[0].all_time == (Winner(1, "Ana", 33),)
     assert (await room.messages(Profile))[0].wins == 11
     assert (await room.round()).number == 12
+
+
+async def test_daily_puzzles_and_open_rounds_outlive_newer_rounds(
+    services: Services, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(retention, "MAX_ROUNDS", 20)
+    private = Room(services, ANA.tg_user_id, is_private=True)
+    await private.post("/today")
+    topic = Room(services, -1, thread_id=7)
+    await topic.post("/newgame")
+    kept_ids = {(await private.round()).id, (await topic.round()).id}
+    for room in (private, Room(services, -1, thread_id=8)):
+        for _ in range(22):
+            await room.post("/newgame")
+            await room.post("/endgame")
+    await trim(services)
+    async with services.database.reading() as sql:
+        round_ids = set((await sql.execute(select(rounds.c.id))).scalars())
+    assert kept_ids <= round_ids
+    assert len(round_ids) <= 44  # of 46

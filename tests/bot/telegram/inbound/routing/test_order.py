@@ -1,6 +1,9 @@
 """Guesses, deadlines and pauses act in the order in which they were sent."""
 
+import asyncio
 import re
+from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -8,6 +11,7 @@ from bot.telegram.inbound.routing.inbox import Inbox
 from bot.telegram.inbound.routing.update_queue import UpdateQueue
 from engine.game.messages import Reason, Rejection, RoundOver
 from engine.game.model import Account
+from engine.service.admin import pause
 from engine.service.core import ordering
 from engine.service.core.context import Services
 from engine.service.core.updates import group_of_chat
@@ -15,7 +19,9 @@ from engine.service.core.watermark import Watermark, read_watermark_ms
 from engine.service.play.rounds import end_due_rounds
 from engine.store import rounds
 from testbed.fake_telegram import Chat, User
-from testbed.room import Room, score_all
+from testbed.http_client import open_http
+from testbed.miniapp import MiniAppClient
+from testbed.room import BEN, Room, score_all
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot, choose_public_address
 from tests.bot.telegram.inbound.entry import (
@@ -26,6 +32,7 @@ from tests.bot.telegram.inbound.entry import (
     is_paused,
     open_inbox,
 )
+from tests.bot.web.miniapp.serving import serve_local_miniapp
 from tests.support.services import PassTime
 
 in_both_modes = pytest.mark.parametrize("update_mode", ["polling", "webhook"])
@@ -117,6 +124,26 @@ async def test_win_waits_for_an_earlier_press_while_no_bot_handles_it(
     assert await find_winner(playing) == "Ana"
 
 
+async def test_tapped_code_beats_a_later_copy_from_the_mini_app(
+    inbox: Inbox, playing: Room, group: Chat, ana: User
+) -> None:
+    services = playing.services
+    round_ = await playing.round()
+    await inbox.store(await build_tapped_guess(playing, group, ana))
+    async with (
+        serve_local_miniapp(services, playing.location, BEN) as address,
+        open_http(base_url=address) as http,
+    ):
+        client = MiniAppClient(http)
+        await client.open()
+        copy = asyncio.create_task(client.post("guess", round=round_.id, guess=round_.secret))
+        await wait_until(services.guesses.count_jobs, "the copy is queued")
+        await score_all(services)
+        await handle_all(services, inbox)
+        assert await find_winner(playing) == "Ana"
+        assert (await copy).status_code == 200
+
+
 async def test_copy_is_not_stored_before_an_earlier_press(
     inbox: Inbox,
     playing: Room,
@@ -205,6 +232,13 @@ async def test_code_sent_after_the_deadline_does_not_win(
     assert (await playing.round()).winner_id is None
 
 
+async def test_daily_puzzle_and_ended_round_ignore_the_send_time(playing: Room) -> None:
+    round_ = await playing.round()
+    assert round_.was_sent_in_time(round_.opened_ms)
+    assert not replace(round_, day=1).was_sent_in_time(round_.opened_ms)
+    assert not replace(round_, is_ended_early=True).was_sent_in_time(round_.opened_ms)
+
+
 async def test_round_waits_for_a_queued_guess_that_was_sent_in_time(
     inbox: Inbox, playing: Room, group: Chat, ana: User, *, pass_time: PassTime
 ) -> None:
@@ -250,6 +284,27 @@ async def test_backlog_at_telegram_holds_the_watermark_back_unless_it_is_a_flood
         watermark.record(at_ms, is_caught_up=False)
     await wait_until(has_advanced, "the watermark is saved")
     assert await read_watermark_ms(services) == 115_000
+
+
+async def test_outage_during_a_backlog_does_not_count_as_a_flood(services: Services) -> None:
+    watermark = Watermark(services)
+    for at_ms in (100_000, 200_000):
+        watermark.record(at_ms, is_caught_up=False)
+    watermark.record(200_500, is_caught_up=True)  # too soon to be saved after an earlier save
+    await wait_until(lambda: read_watermark_ms(services), "the watermark is saved")
+    assert await read_watermark_ms(services) == 200_500
+
+
+async def test_poller_reports_a_backlog_until_it_has_fetched_all_updates(
+    group: Chat, run_bot: RunBot, ana: User, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    reports = []
+    monkeypatch.setattr(Watermark, "record", lambda *_, is_caught_up: reports.append(is_caught_up))
+    for _ in range(210):
+        await group.send(ana, "Hello")
+    async with run_bot():
+        await wait_until(lambda: len(reports) >= 3, "all updates are fetched")
+    assert reports[:3] == [False, False, True]
 
 
 # Pauses
@@ -319,3 +374,29 @@ async def test_flood_after_a_pending_pause_mostly_stays_on_the_fast_path(
     await inbox.store(build_updates(group, group.owner, "/pause"))
     await inbox.store(build_crowd_updates(group, await playing.wrong(), people=20, each=20))
     assert await playing.services.guesses.count_jobs() > 250
+
+
+async def test_code_after_resume_counts_although_the_worker_was_stalled(
+    inbox: Inbox, playing: Room, group: Chat, ana: User, *, pass_time: PassTime
+) -> None:
+    await inbox.store(build_updates(group, group.owner, "/pause"))
+    await handle_all(playing.services, inbox)
+    resume = build_updates(group, group.owner, "/resume")
+    await inbox.store([*resume, *build_updates(group, ana, await playing.secret())])
+    pass_time(60_000)
+    await handle_all(playing.services, inbox)
+    assert await find_winner(playing) == "Ana"
+
+
+async def test_pause_waits_until_the_queued_code_is_scored(
+    inbox: Inbox, playing: Room, group: Chat, ana: User, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def score_instead_of_sleeping(_: float) -> None:
+        await score_all(playing.services)
+
+    monkeypatch.setattr(pause, "asyncio", SimpleNamespace(sleep=score_instead_of_sleeping))
+    code = build_updates(group, ana, await playing.secret())
+    await inbox.store([*code, *build_updates(group, group.owner, "/pause")])
+    await handle_all(playing.services, inbox)
+    assert await playing.is_over()
+    assert await is_paused(playing)
