@@ -43,27 +43,30 @@ class PauseOrder:
         received_ms = envelope.content[RECEIVED]
         waited_ms = now_ms - received_ms
         since_ms = self._waiting_since_ms.get(group, 0)
-        if since_ms < received_ms:
+        if since_ms < received_ms:  # this is the first attempt to handle the update
             since_ms = now_ms
         if updates.is_urgent(group):
             # A pause waits only briefly, so that slow handlers can't keep an admin from acting.
             other_group = updates.group_of_chat(envelope.tg_chat_id)
-            patience_ms = ordering.FLOOD_WAIT_MS
+            timeout_ms = ordering.FLOOD_WAIT_MS
             if waited_ms < _MAX_WAIT_MS and await self._is_leased_elsewhere(other_group):
-                since_ms = now_ms  # that process may have crashed
+                # That process may have crashed, so restart the timeout until its lease expires.
+                since_ms = now_ms
         else:
             other_group = updates.urgent_group_of_chat(envelope.tg_chat_id)
-            patience_ms = _MAX_WAIT_MS
+            timeout_ms = _MAX_WAIT_MS
         self._waiting_since_ms[group] = since_ms
+        deadline_ms = since_ms + timeout_ms
         return await ordering.should_wait(
             self._services,
             other_group,
             envelope.content[ordering.STAMP],
             waited_ms=waited_ms,
-            max_wait_ms=since_ms + patience_ms - received_ms,
+            max_wait_ms=deadline_ms - received_ms,
         )
 
     async def _is_leased_elsewhere(self, group: str) -> bool:
+        """Return whether a group has updates in flight that this process isn't handling."""
         if group in self._running_groups:
             return False
         depth = await self._services.updates.of(group).inspector.depth(group)

@@ -150,4 +150,4 @@ async def test_daily_puzzles_and_open_rounds_outlive_newer_rounds(
     async with services.database.reading() as sql:
         round_ids = set((await sql.execute(select(rounds.c.id))).scalars())
     assert kept_ids <= round_ids
-    assert len(round_ids) <= 44  # of 46
+    assert len(round_ids) <= 44, "each chat has lost one of its 23 rounds"

@@ -290,7 +290,8 @@ async def test_outage_during_a_backlog_does_not_count_as_a_flood(services: Servi
     watermark = Watermark(services)
     for at_ms in (100_000, 200_000):
         watermark.record(at_ms, is_caught_up=False)
-    watermark.record(200_500, is_caught_up=True)  # too soon to be saved after an earlier save
+    # Saves are a second apart, so this one is skipped if 200,000 was wrongly saved.
+    watermark.record(200_500, is_caught_up=True)
     await wait_until(lambda: read_watermark_ms(services), "the watermark is saved")
     assert await read_watermark_ms(services) == 200_500
 
