@@ -6,6 +6,7 @@ an update that is drained or rejected can't block anything.
 """
 
 import json
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from engine.lanes import State
@@ -29,6 +30,10 @@ class QueuedUpdate(NamedTuple):
     stamp: str | None
     sent_ms: int | None
 
+    def is_before(self, stamp: str) -> bool:
+        """Return whether this update must be handled before the one with ``stamp``."""
+        return self.stamp is not None and self.stamp < stamp
+
 
 async def should_wait(
     services: Services, group: str, stamp: str, *, waited_ms: int, max_wait_ms: int
@@ -45,14 +50,20 @@ async def should_wait(
     queued = await read_queued_updates(services, group, FLOOD_DEPTH)
     if len(queued) < depth.waiting + depth.in_flight:  # one may have changed state meanwhile
         return True
-    return any(each.stamp is not None and each.stamp < stamp for each in queued)
+    return any(each.is_before(stamp) for each in queued)
 
 
-async def read_queued_updates(services: Services, group: str, count: int) -> list[QueuedUpdate]:
-    """Read the first ``count`` waiting updates of a group, and as many that are in flight."""
+async def read_queued_updates(
+    services: Services,
+    group: str,
+    count: int,
+    *,
+    states: Sequence[State] = (State.WAITING, State.IN_FLIGHT),
+) -> list[QueuedUpdate]:
+    """Read a group's first ``count`` updates in each of the ``states``."""
     inspector = services.updates.of(group).inspector
     queued = {}
-    for state in (State.WAITING, State.IN_FLIGHT):
+    for state in states:
         for job in await inspector.browse(state, group, count):
             queued[job.id] = _parse_update(job.payload)
     return list(queued.values())

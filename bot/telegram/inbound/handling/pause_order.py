@@ -9,11 +9,14 @@ from typing import Final
 from cachetools import LRUCache
 
 from bot.telegram.inbound.parsing.envelopes import FOLLOWS_PAUSE, RECEIVED, Envelope
+from engine.lanes import State
 from engine.service.core import ordering, updates
 from engine.service.core.context import Services
 
-_MAX_WAIT_MS: Final = 10_000
-"""The longest wait for an earlier update, which covers the lease of a crashed process."""
+_MAX_LEASE_WAIT_MS: Final = 6_000
+"""How long a pause waits for another process, which covers its lease if it has crashed."""
+_MAX_FOLLOWER_WAIT_MS: Final = 10_000
+"""How long an update waits for an earlier pause. This must outlast the wait of that pause."""
 
 
 class PauseOrder:
@@ -40,6 +43,7 @@ class PauseOrder:
         return len(envelopes)
 
     async def _should_wait(self, group: str, envelope: Envelope, now_ms: int) -> bool:
+        stamp = envelope.content[ordering.STAMP]
         received_ms = envelope.content[RECEIVED]
         waited_ms = now_ms - received_ms
         since_ms = self._waiting_since_ms.get(group, 0)
@@ -49,28 +53,32 @@ class PauseOrder:
             # A pause waits only briefly, so that slow handlers can't keep an admin from acting.
             other_group = updates.group_of_chat(envelope.tg_chat_id)
             timeout_ms = ordering.FLOOD_WAIT_MS
-            if waited_ms < _MAX_WAIT_MS and await self._is_leased_elsewhere(other_group):
+            if waited_ms < _MAX_LEASE_WAIT_MS and await self._is_leased_elsewhere(
+                other_group, stamp
+            ):
                 # That process may have crashed, so restart the timeout until its lease expires.
                 since_ms = now_ms
         else:
             other_group = updates.urgent_group_of_chat(envelope.tg_chat_id)
-            timeout_ms = _MAX_WAIT_MS
+            timeout_ms = _MAX_FOLLOWER_WAIT_MS
         self._waiting_since_ms[group] = since_ms
         deadline_ms = since_ms + timeout_ms
         return await ordering.should_wait(
             self._services,
             other_group,
-            envelope.content[ordering.STAMP],
+            stamp,
             waited_ms=waited_ms,
             max_wait_ms=deadline_ms - received_ms,
         )
 
-    async def _is_leased_elsewhere(self, group: str) -> bool:
-        """Return whether a group has updates in flight that this process isn't handling."""
+    async def _is_leased_elsewhere(self, group: str, stamp: str) -> bool:
+        """Return whether another process has claimed an update that is earlier than ``stamp``."""
         if group in self._running_groups:
             return False
-        depth = await self._services.updates.of(group).inspector.depth(group)
-        return depth.in_flight > 0
+        claimed = await ordering.read_queued_updates(
+            self._services, group, updates.BATCH, states=[State.IN_FLIGHT]
+        )
+        return any(each.is_before(stamp) for each in claimed)
 
 
 def _may_overtake(envelope: Envelope) -> bool:
