@@ -42,11 +42,13 @@ async def test_embedded_valkey_exit_raises_an_alert_that_resolves_after_restart(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    chat = telegram.private(telegram.user("Olga"))
+    olga = telegram.user("Olga")
+    chat = telegram.private(olga)
     home = tmp_path / ".data/telegram"
     environment = create_environment(telegram, chat.id)
     up = asyncio.create_task(run(program_server, tmp_path, environment, "up"))
-    await wait_until(lambda: telegram.calls["getUpdates", 200], "the bot polls")
+    await chat.send(olga, "/rules")
+    await chat.wait_for("The rules")  # the first poll is too early, because it is part of startup
     with Redis.from_url(str(find_running_valkey(home))) as valkey:
         valkey.shutdown()
     assert (await up).code == 1
