@@ -72,7 +72,6 @@ class Group(TimedChat):
     async def open_round(self) -> None:
         """Send ``/newgame``, and wait for the board."""
         command = await self.send_command(NEW_GAME, BOARD_ICON)
-        # On Python 3.11, asyncio.wait_for() ignores a cancellation that coincides with the reply.
         async with asyncio.timeout(_BOARD_TIMEOUT_S):
             await command.replied.wait()
         self._keys = list_keys(live_boards(self.chat)[-1])[:_KEYBOARD_SIZE]

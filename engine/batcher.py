@@ -46,9 +46,8 @@ class Batcher(Generic[K, V]):
         self._task = None
         self._requests.clear()
         self._requests = []  # use a new list, so the cancelled task can't pick up new requests
-        # Cancel repeatedly, because redis-py can swallow a cancellation before Python 3.12.
-        while task is not None and task.cancel():
-            await asyncio.wait([task], timeout=0.1)
+        if task is not None and task.cancel():
+            await asyncio.wait([task])
 
     async def _run_batches(self, requests: list[tuple[K, asyncio.Future[V]]]) -> None:
         while requests:

@@ -56,11 +56,7 @@ class Server:
                 )
                 await self._telegram.cross_network()
                 await self._answer(request_line.split()[1], content, writer)
-        except (
-            OSError,
-            EOFError,
-            asyncio.CancelledError,
-        ):  # Python 3.11 would log a connection that was cancelled
+        except (OSError, EOFError):
             pass
         finally:
             self._connections.discard(task)

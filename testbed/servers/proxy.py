@@ -97,8 +97,8 @@ class Proxy:
                 self._pass(reader, server_writer, link, "passes_requests"),
                 self._pass(server_reader, writer, link, "passes_responses"),
             )
-        except (OSError, asyncio.CancelledError):
-            pass  # Python 3.11 would log a cancelled connection as an error
+        except OSError:
+            pass
         finally:
             del self._links[task]
             for each in writers:

@@ -179,7 +179,7 @@ class RoomFeed:
                 for reader in room.readers:
                     reader.may_have_departed = True
             received_at = time.monotonic()
-            while not stop.is_set():  # redis-py can swallow a cancellation before Python 3.12
+            while not stop.is_set():
                 message = await channel.get_message(timeout=0.5)
                 silence_s = time.monotonic() - received_at
                 if message is not None:

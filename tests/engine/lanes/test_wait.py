@@ -104,7 +104,7 @@ async def test_broken_connection_raises_and_next_call_reconnects(
 
 
 async def test_cancellation_propagates_and_loses_no_job(lanes: Lanes) -> None:
-    """On Python 3.11, redis-py swallows a cancellation at the end of a send. Provoke that race."""
+    """The cancellation hits every step of a call, including the end of a send."""
     seen: set[str] = set()
 
     async def take() -> None:

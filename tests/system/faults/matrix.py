@@ -133,9 +133,9 @@ def open_matrix(redis_url: str, database_url: str, seed: str) -> Iterator[Matrix
         calls = Calls(clock)
         with (
             clock.installed(),
-            # Since Python 3.12, the runner joins its threads with a timeout when it closes. The
-            # virtual clock would skip to that timeout whenever joining takes over a millisecond.
-            patch("asyncio.constants.THREAD_JOIN_TIMEOUT", None, create=True),
+            # The runner joins its threads with a timeout when it closes. The virtual clock
+            # would skip to that timeout whenever joining takes over a millisecond.
+            patch("asyncio.constants.THREAD_JOIN_TIMEOUT", None),
             asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(clock)) as runner,
             calls.installed(runner.get_loop()),
             patch("random.SystemRandom", lambda: random.Random(0)),

@@ -17,28 +17,8 @@ from pydantic import TypeAdapter, ValidationError
 Json = dict[str, Any]
 
 
-class SetMySettings(TelegramMethod[bool]):
-    """Bot API 10.5 added this method, and aiogram 3.31 knows 10.3. Delete it after an upgrade.
-
-    https://core.telegram.org/bots/api#setmysettings
-    """
-
-    __returning__ = bool
-    __api_method__ = "setMySettings"
-
-    can_read_all_group_messages: bool | None = None
-
-
-_MISSING_IN_AIOGRAM: Final = [SetMySettings]
-"""Models for the methods that aiogram doesn't support yet."""
-
-
 def find_method(name: str) -> Any:
     class_name = name[0].upper() + name[1:]
-    for method in _MISSING_IN_AIOGRAM:
-        if method.__name__ == class_name:
-            assert not hasattr(methods, class_name), f"aiogram has {class_name} now; delete ours"
-            return method
     return getattr(methods, class_name, None)
 
 
