@@ -20,5 +20,5 @@ async def read_body(request: Request, detail: str = "The request is incomplete."
     try:
         async with asyncio.timeout(_TIMEOUT_S):
             return await request.body()
-    except (TimeoutError, ClientDisconnect):
+    except TimeoutError, ClientDisconnect:
         raise HTTPException(400, detail) from None

@@ -2,13 +2,9 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
-class Batcher(Generic[K, V]):
+class Batcher[K, V]:
     """Batches concurrent requests. Those that arrive while a batch is running go in the next one.
 
     ``run`` takes up to ``limit`` requests and returns their results in order. If it raises, the

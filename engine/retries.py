@@ -4,7 +4,7 @@ import asyncio
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 import structlog
 from cachetools import TTLCache
@@ -16,8 +16,6 @@ MAX_BACKOFF_S: Final = 2
 _recent_warnings: Final = TTLCache[tuple[str, ...], None](maxsize=1_000, ttl=60)
 
 _log = structlog.get_logger(__name__)
-
-T = TypeVar("T")
 
 
 class UnreachableError(ConnectionError):
@@ -52,7 +50,7 @@ def retry_forever(
     )
 
 
-async def call_with_retries(
+async def call_with_retries[T](
     call: Callable[[], Awaitable[T]],
     is_transient: Callable[[BaseException], bool],
     log_event: str,

@@ -67,7 +67,7 @@ class RunSpec:
     round_trip_ms: int
     is_control: bool = False
 
-    def to_control(self, variant: VariantName) -> "RunSpec":
+    def to_control(self, variant: VariantName) -> RunSpec:
         """Return the control run for this spec. Runs that differ only in ceiling share one."""
         return replace(self, variant=variant, ceiling=None, is_control=True)
 

@@ -1,7 +1,5 @@
 """Runs a headless browser, and plays the Mini App in it."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager

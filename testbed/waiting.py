@@ -4,7 +4,7 @@ import asyncio
 import inspect
 import time
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, TypeVar, overload
+from typing import Any, Final, overload
 
 MAX_RECOVERY_S: Final = 15
 """The documented time for a reply after a server fails."""
@@ -12,22 +12,21 @@ TIMEOUT_S: Final = 30
 """Generous enough for a busy machine. Performance is checked by the benchmarks."""
 
 _MAX_BACKOFF_MS: Final = 20
-_T = TypeVar("_T")
 
 
 @overload
-async def wait_until(
-    predicate: Callable[[], Awaitable[_T]],
+async def wait_until[T](
+    predicate: Callable[[], Awaitable[T]],
     description: str,
     timeout_ms: int = ...,
     poll_ms: int = ...,
-) -> _T: ...
+) -> T: ...
 
 
 @overload
-async def wait_until(
-    predicate: Callable[[], _T], description: str, timeout_ms: int = ..., poll_ms: int = ...
-) -> _T: ...
+async def wait_until[T](
+    predicate: Callable[[], T], description: str, timeout_ms: int = ..., poll_ms: int = ...
+) -> T: ...
 
 
 async def wait_until(

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Coroutine
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import aiosqlite
 from pydantic_core import to_json
@@ -31,8 +31,6 @@ from testbed.servers.postgres import read_last_line
 ROUND_TRIP_MS: Final = 100
 _MAX_SILENCE_S: Final = 60
 _REPLY_METHODS: Final = ("sendMessage", "editMessageText", "answerCallbackQuery")
-
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +111,7 @@ class RunningBot:
         }
         self._process = self._start()
 
-    async def watch(self, measuring: Coroutine[None, None, _T]) -> _T:
+    async def watch[T](self, measuring: Coroutine[None, None, T]) -> T:
         """Return the result of a measurement, or cancel it if the bot fails.
 
         Raises:

@@ -26,6 +26,7 @@ from benchmarks.comparison.plan import QUICK_PLAN, Plan, Step
 from benchmarks.latency import OVERLOADED
 from benchmarks.players import INTERVAL_S
 from bot.errors import ProgramError
+lazy from benchmarks.comparison.plot import plot_sweep  # tests don't have Matplotlib
 
 _NOTES: Final = """\
 The plain bot (aiogram) serializes and merges the replies in each chat, and batches its writes.
@@ -106,8 +107,6 @@ async def _run_scenarios(bot: Bot, plan: Plan) -> _Cells:
 
 def _sweep(columns: Mapping[Bot, _Cells], plan: Plan, plot_path: Path) -> None:
     """Add a row per flood rate, and plot them."""
-    from benchmarks.comparison.plot import plot_sweep  # noqa: PLC0415 - tests don't have Matplotlib
-
     sweeps: dict[str, list[scenarios.FloodResult]] = {bot.name: [] for bot in columns}
     for step in plan.steps:
         title = f"Quiet-room p95 latency (share stored), flood of {step.rate:,} guesses/s"

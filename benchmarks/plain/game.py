@@ -54,7 +54,7 @@ class PlainGame:
     storing never waits for a Bot API call.
     """
 
-    def __init__(self, client: "Client", database: aiosqlite.Connection) -> None:
+    def __init__(self, client: Client, database: aiosqlite.Connection) -> None:
         self._client = client
         self._database = database
         self._rounds: dict[int, _Round] = {}

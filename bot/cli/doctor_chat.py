@@ -216,7 +216,7 @@ class _ChatCheck:
             response = json.loads(body)
             status = response["error_code"]
             description = response["description"]
-        except (ValueError, KeyError):
+        except ValueError, KeyError:
             return f"no response from Telegram ({error.message}); {fallback_remedy}"
         return f'Telegram returned "{description}" ({status}); {_find_remedy(status, description)}'
 

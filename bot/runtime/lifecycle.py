@@ -6,11 +6,9 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 import uvloop
-
-T = TypeVar("T")
 
 
 async def run_until_one_ends(stop: asyncio.Event, *jobs: Coroutine[Any, Any, None]) -> None:
@@ -26,7 +24,7 @@ async def run_until_one_ends(stop: asyncio.Event, *jobs: Coroutine[Any, Any, Non
             raise outcome
 
 
-def run_until_signal(main: Callable[[asyncio.Event], Coroutine[Any, Any, T]]) -> T:
+def run_until_signal[T](main: Callable[[asyncio.Event], Coroutine[Any, Any, T]]) -> T:
     """Run ``main`` on a new event loop.
 
     The first SIGINT or SIGTERM requests a graceful shutdown by setting the event passed to

@@ -8,7 +8,7 @@ import json
 from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from redis import Redis
 
@@ -23,8 +23,6 @@ _QUEUES: Final = f"emq:{{{GUESS_QUEUE}[.}}]*"
 """SCAN pattern for the keys of the update, guess and message queues in all partitions."""
 _VERBS: Final = frozenset({"UNLINK", "SET", "RPUSH", "SADD", "HSET", "ZADD", "PEXPIREAT"})
 """The commands that `dump_key` writes."""
-
-T = TypeVar("T")
 
 
 def save_keys(url: str, file: Path) -> None:
@@ -127,7 +125,7 @@ async def delete_keys(redis: RedisClient) -> None:
                 await redis.unlink(key)
 
 
-def _split(items: Iterable[T]) -> Iterator[list[T]]:
+def _split[T](items: Iterable[T]) -> Iterator[list[T]]:
     remaining = iter(items)
     while batch := list(islice(remaining, _BATCH_SIZE)):
         yield batch

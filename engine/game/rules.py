@@ -2,7 +2,7 @@
 
 import hashlib
 import random
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
@@ -33,15 +33,15 @@ class Size:
         return FULL_PLACE * self.places
 
 
-SIZES: Final[Mapping[str, Size]] = {
-    "easy": Size("easy", places=4, emoji=8),
-    "normal": Size("normal", places=5, emoji=12),
-    "classic": Size("classic", places=6, emoji=16),
-}
+SIZES: Final = frozendict(
+    easy=Size("easy", places=4, emoji=8),
+    normal=Size("normal", places=5, emoji=12),
+    classic=Size("classic", places=6, emoji=16),
+)
 """The difficulty levels for regular rounds, keyed by name, from easiest to hardest."""
 DAILY: Final = Size("daily-5", places=5, emoji=10, max_guesses=6)
 """The difficulty level used for daily puzzles."""
-ALL_SIZES: Final[Mapping[str, Size]] = {**SIZES, DAILY.name: DAILY}
+ALL_SIZES: Final = SIZES | {DAILY.name: DAILY}
 
 
 def next_size(size: Size, *, is_solved: bool) -> Size:

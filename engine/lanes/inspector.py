@@ -237,7 +237,7 @@ class Inspector:
         described: list[GroupStats] = []
         for batch in split_for_scripts(groups):
             rows = await self._scripts.run("stats", *batch)
-            described.extend(map(self._parse_group, batch, rows))
+            described.extend(map(self._parse_group, batch, rows, strict=True))
         return described
 
     def _parse_group(self, group: str, row: list[Any]) -> GroupStats:

@@ -1,8 +1,9 @@
 """Calls the scripts in ``lua/`` for one queue."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from itertools import batched
+from typing import Any, Final
 
 from engine.lanes.server import Command, Server, load_script_sha
 
@@ -11,8 +12,6 @@ SCRIPT_BATCH_SIZE: Final = 1_000
 
 Scripts block Redis while they run, and Lua's ``unpack`` is limited to about 8,000 values.
 """
-
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +32,6 @@ class Scripts:
         return reply
 
 
-def split_for_scripts(items: Iterable[_T]) -> Iterator[list[_T]]:
+def split_for_scripts[T](items: Iterable[T]) -> Iterator[Sequence[T]]:
     """Split items into batches that fit one script call."""
-    items = list(items)
-    return (items[at : at + SCRIPT_BATCH_SIZE] for at in range(0, len(items), SCRIPT_BATCH_SIZE))
+    return batched(items, SCRIPT_BATCH_SIZE, strict=False)

@@ -1,7 +1,5 @@
 """Users, chats and messages of the fake Telegram."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

@@ -1,7 +1,5 @@
 """The Bot API's HTTP server, with fault injection."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket
@@ -56,7 +54,7 @@ class Server:
                 )
                 await self._telegram.cross_network()
                 await self._answer(request_line.split()[1], content, writer)
-        except (OSError, EOFError):
+        except OSError, EOFError:
             pass
         finally:
             self._connections.discard(task)

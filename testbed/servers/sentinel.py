@@ -57,9 +57,9 @@ class Sentinels:
     def freeze_first_machine(self) -> None:
         """Stop the primary and a sentinel without closing connections, as a power cut does."""
         primary, *_ = self.nodes.values()
-        sentinel, *_ = self.sentinels.values()
+        its_sentinel, *_ = self.sentinels.values()
         _send_signal(primary, signal.SIGSTOP)
-        sentinel.send_signal(signal.SIGSTOP)
+        its_sentinel.send_signal(signal.SIGSTOP)
 
 
 @contextlib.asynccontextmanager

@@ -49,7 +49,7 @@ def pytest_exception_interact(node: pytest.Item | pytest.Collector) -> None:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_call() -> Generator[None, None, None]:
+def pytest_runtest_call() -> Generator[None]:
     """Kill the processes that a failed test has started. Fixtures stop their own."""
     earlier = set(psutil.pids())  # much faster than listing our children
     try:

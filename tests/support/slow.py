@@ -33,7 +33,7 @@ def pytest_testnodedown(node: Any) -> None:
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
-def pytest_sessionfinish(session: pytest.Session) -> Generator[None, None, None]:
+def pytest_sessionfinish(session: pytest.Session) -> Generator[None]:
     """Print the count below pytest's own last line."""
     yield
     count = session.config.stash.get(_LEFT_OUT, 0)

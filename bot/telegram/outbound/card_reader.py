@@ -105,7 +105,7 @@ class CardReader:
             result = await self._look_up(mention)
         except QuotaExceededError:
             return _Lookup.FAILED
-        except (BadRequest, ChatMigrated, Forbidden):
+        except BadRequest, ChatMigrated, Forbidden:
             self._refused[mention] = None
             return _Lookup.FAILED
         except TelegramError as error:

@@ -180,7 +180,7 @@ class Console:
 
     async def _render_events(
         self, template: str, view: View, parameters: QueryParams, grant: access.Grant
-    ) -> AsyncGenerator[str, None]:
+    ) -> AsyncGenerator[str]:
         """Yield HTML updates as server-sent events until the link expires or is revoked."""
         interval_s: float = _REFRESH_S
         while not await is_set_within(self._stop, interval_s) and not grant.is_expired:

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from functools import partial
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 from pydantic import (
     AfterValidator,
@@ -32,8 +32,6 @@ _ActionId = Annotated[ActionId, AfterValidator(partial(check, kind=ACTION))]
 # PostgreSQL rejects text that contains NUL.
 _Text = Annotated[str, StringConstraints(strip_whitespace=True, pattern=r"^[^\x00]*$")]
 _RoomActionType = Annotated[ActionType, AfterValidator(_check_room_action)]
-
-M = TypeVar("M", bound=BaseModel)
 
 
 class RoomsQuery(BaseModel):
@@ -102,7 +100,7 @@ class ActionResult(BaseModel):
     updates: NonNegativeInt = 0
 
 
-def parse(model: type[M], values: Mapping[str, str]) -> M:
+def parse[M: BaseModel](model: type[M], values: Mapping[str, str]) -> M:
     """Validate query or form values.
 
     Raises:

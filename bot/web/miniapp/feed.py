@@ -160,7 +160,7 @@ class RoomFeed:
         """Listen until ``stop`` is set, then close all streams so the server can shut down."""
         while not stop.is_set():
             try:
-                await cancel_on_stop(self._listen(stop), stop)
+                await cancel_on_stop(self._listen(), stop)
             except Exception as error:
                 if not is_server_error(error):
                     raise
@@ -170,8 +170,8 @@ class RoomFeed:
         for room in list(self._rooms.values()):
             await room.wake_readers()
 
-    async def _listen(self, stop: asyncio.Event) -> None:
-        """Subscribe to changes and handle them until ``stop`` is set or the connection fails."""
+    async def _listen(self) -> None:
+        """Subscribe to changes and handle them until the connection fails."""
         async with self._services.redis.pubsub() as channel:
             await channel.subscribe(redis_keys.CHANGES, redis_keys.DEPARTED_PLAYERS)
             for room in self._rooms.values():
@@ -179,7 +179,7 @@ class RoomFeed:
                 for reader in room.readers:
                     reader.may_have_departed = True
             received_at = time.monotonic()
-            while not stop.is_set():
+            while True:
                 message = await channel.get_message(timeout=0.5)
                 silence_s = time.monotonic() - received_at
                 if message is not None:
@@ -231,7 +231,7 @@ class RoomFeed:
         player_id: PlayerId,
         has_departed: Callable[[], Awaitable[bool]],
         awaited_round_id: RoundId | None,
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Yield the room state after each change, and keep-alive comments in between.
 
         The stream ends if ``has_departed`` returns True. It is called at the start and whenever the

@@ -6,6 +6,7 @@ The database is the source of truth. ``unit_of_work`` syncs a room after each ch
 
 import asyncio
 from collections.abc import Iterator, Sequence
+from itertools import batched
 from typing import Final, NamedTuple
 
 from engine.game.model import Limits, Room, Round
@@ -63,8 +64,7 @@ async def _set_limits(services: Services, settings: _QueueSettings) -> None:
 
 def split_for_sync(room_ids: Sequence[RoomId]) -> Iterator[Sequence[RoomId]]:
     """Split room IDs into batches small enough to sync without delaying guesses."""
-    for first in range(0, len(room_ids), _SYNC_BATCH_SIZE):
-        yield room_ids[first : first + _SYNC_BATCH_SIZE]
+    return batched(room_ids, _SYNC_BATCH_SIZE, strict=False)
 
 
 async def _read_queue_settings(

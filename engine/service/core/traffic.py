@@ -35,7 +35,7 @@ def locate_update(update: Mapping[str, Any]) -> Location | None:
         content = update.get("message") or update.get("callback_query", {}).get("message")
         content = content or update.get("chat_member") or update["my_chat_member"]
         return int(content["chat"]["id"]), int(find_thread_id(content))
-    except (AttributeError, KeyError, TypeError, ValueError):
+    except AttributeError, KeyError, TypeError, ValueError:
         return None
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import random
 from collections.abc import Awaitable, Callable
+from itertools import batched
 from typing import Final
 
 from engine.game.days import DAY_MS, HOUR_MS
@@ -103,11 +104,11 @@ class Retention:
         job_ids = await quotas.find_excess_guesses(database, chat_id, MAX_GUESSES)
         if job_ids:
             await self._schedule_purge()
-        for first in range(0, len(job_ids), _PAGE_ROWS):
+        for page in batched(job_ids, _PAGE_ROWS, strict=False):
             if await is_set_within(stop, _PAUSE_S):
                 break
             async with database.transaction() as sql:
-                await quotas.delete_guesses(sql, job_ids[first : first + _PAGE_ROWS])
+                await quotas.delete_guesses(sql, page)
         return len(job_ids) > quotas.count_batch(MAX_GUESSES) // 2
 
     async def _trim_rounds(self, chat_id: ChatId, stop: asyncio.Event) -> bool:
@@ -116,8 +117,7 @@ class Retention:
         round_ids = await quotas.find_excess_rounds(database, chat_id, MAX_ROUNDS, MAX_STANDINGS)
         if round_ids:
             await self._schedule_purge()
-        for first in range(0, len(round_ids), _PAGE_ROWS):
-            page = round_ids[first : first + _PAGE_ROWS]
+        for page in batched(round_ids, _PAGE_ROWS, strict=False):
             has_rows = True
             while has_rows and not await is_set_within(stop, _PAUSE_S):
                 async with database.transaction() as sql:

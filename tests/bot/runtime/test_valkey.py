@@ -54,7 +54,7 @@ async def write_until_it_ends(server: EmbeddedValkey, end: Callable[[int], objec
                 key = f"{number}:{count}"
                 await client.set(key, "x" * 100)
                 answered.add(key.encode())
-        except (RedisError, OSError):
+        except RedisError, OSError:
             pass
 
     async with AsyncRedis.from_url(server.url, retry=Retry(NoBackoff(), 0)) as client:

@@ -1,7 +1,5 @@
 """Failover drill: measures reply latency during a slot migration or a primary failure."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

@@ -5,7 +5,7 @@ import io
 from collections.abc import AsyncIterator, Awaitable
 from contextlib import asynccontextmanager, redirect_stdout
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import httpx
 from pydantic import SecretStr
@@ -30,8 +30,6 @@ _SELECTS: Final = {name: select(table) for name, table in metadata.tables.items(
 _DELETES: Final = [
     table.delete() for table in reversed(metadata.sorted_tables) if table is not installation
 ]
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +56,7 @@ class Stage:
     lasting_keys: set[bytes] = field(default_factory=set)
     answers: list[object] = field(default_factory=list)
 
-    async def prepare(self, act: Awaitable[T]) -> T:
+    async def prepare[T](self, act: Awaitable[T]) -> T:
         """Do something without faults, and wait until the bot has dealt with it."""
         acting = asyncio.ensure_future(act)
         try:
@@ -67,7 +65,7 @@ class Stage:
             acting.cancel()
         return acting.result()
 
-    async def step(self, act: Awaitable[T]) -> T:
+    async def step[T](self, act: Awaitable[T]) -> T:
         """Like ``prepare``, but from now on calls are recorded, and may fail."""
         calls = self.servers.calls
         calls.step = (calls.step or 0) + 1

@@ -1,7 +1,5 @@
 """Snapshots of SQL, Redis and the chats after a run, with IDs and timestamps removed."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from dataclasses import dataclass

@@ -46,7 +46,7 @@ class GroupLeaver:
             await self._bot.leave_chat(tg_chat_id)
         except Forbidden:  # the bot has already left
             return
-        except (BadRequest, ChatMigrated):
+        except BadRequest, ChatMigrated:
             await self._follow_upgrade(tg_chat_id)
 
     async def _follow_upgrade(self, tg_chat_id: int) -> None:

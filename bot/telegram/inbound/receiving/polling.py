@@ -117,7 +117,7 @@ class Poller:
         self._attempt_started_ms = _now_ms()
         try:
             await self._poll(stop)
-        except (InvalidToken, EndPointNotFound):
+        except InvalidToken, EndPointNotFound:
             raise UnknownTokenError from None
         except Conflict as error:
             if not await self._election.record_conflict(error):

@@ -110,7 +110,7 @@ class Webhook:
             if not self._drop_blocked([raw_update]):
                 return Response()
             update = sanitizer.sanitize_update(raw_update, self._bot.username)
-        except (ValueError, AttributeError, RecursionError):  # not a JSON object
+        except ValueError, AttributeError, RecursionError:  # not a JSON object
             _log.warning("unreadable_update", size=len(body))
             return Response()  # an error status would make Telegram retry for a day
         if not await self._store(update):

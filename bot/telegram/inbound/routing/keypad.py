@@ -94,10 +94,12 @@ class Keypad:
     async def apply(self, contexts: Mapping[Envelope, GuessContext]) -> list[Tap]:
         """Apply taps to their drafts, in order. Repeating this returns the same guesses."""
         rounds = [_find_round(envelope, context) for envelope, context in contexts.items()]
-        edits = list(map(_build_edit, contexts, contexts.values(), rounds))
+        edits = list(map(_build_edit, contexts, contexts.values(), rounds, strict=True))
         states = await self._drafts.apply(edits)
-        guesses = map(_find_guess, contexts, rounds, states)
-        return list(map(Tap, contexts, contexts.values(), edits, rounds, states, guesses))
+        guesses = map(_find_guess, contexts, rounds, states, strict=True)
+        return list(
+            map(Tap, contexts, contexts.values(), edits, rounds, states, guesses, strict=True)
+        )
 
     async def answer(self, taps: Sequence[Tap], rejected: Mapping[Envelope, Rejection]) -> None:
         """Show the toasts, except for guesses that are queued, which the score worker answers."""

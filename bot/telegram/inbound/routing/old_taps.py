@@ -4,6 +4,7 @@ The update worker could apply them too, but a newer tap would overtake them and 
 """
 
 import json
+from itertools import batched
 from typing import Final
 
 from bot.telegram.inbound.routing.router import Router
@@ -24,8 +25,7 @@ async def route_all(services: Services, router: Router) -> None:
         queued = [json.loads(job.payload) for job in jobs if b"callback_query" in job.payload]
         envelopes = router.read_envelopes(queued, received_ms=None)
         taps = [each for each in envelopes if each.is_tap and updates.WAITS not in each.content]
-        for first in range(0, len(taps), updates.BATCH):
-            batch = taps[first : first + updates.BATCH]
+        for batch in batched(taps, updates.BATCH, strict=False):
             await router.route_queued(batch)
             job_ids = [tap.job_id for tap in batch]
             await lanes.set_payload(job_ids, _EMPTY_UPDATE)  # a job in flight can't be deleted

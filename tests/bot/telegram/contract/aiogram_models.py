@@ -7,10 +7,10 @@ mismatches for each. Importing aiogram takes five seconds, so this runs as a pro
 import json
 import sys
 from functools import cache
-from typing import Any, Final, get_args
+from typing import Any, get_args
 
 from aiogram import methods
-from aiogram.methods.base import Response, TelegramMethod
+from aiogram.methods.base import Response
 from aiogram.types import Update
 from pydantic import TypeAdapter, ValidationError
 
