@@ -54,6 +54,16 @@ class Sentinels:
         password = quote(PASSWORD, safe="")
         return f"redis+sentinel://:{password}@{hosts}/game?sentinel_password={SENTINEL_PASSWORD}"
 
+    def fail_over(self) -> None:
+        """Promote a replica, without stopping the writes to the primary first."""
+        port, *_ = self.sentinels
+        _execute(port, SENTINEL_PASSWORD, "SENTINEL", "FAILOVER", "game")
+
+    def has_replaced_primary(self) -> bool:
+        """Return whether the first node has become a replica."""
+        port, *_ = self.nodes
+        return bool(_execute(port, PASSWORD, "INFO")["role"] == "slave")
+
     def freeze_first_machine(self) -> None:
         """Stop the primary and a sentinel without closing connections, as a power cut does."""
         primary, *_ = self.nodes.values()
