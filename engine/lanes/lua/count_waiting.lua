@@ -5,5 +5,5 @@
 -- Reply:     a count per group
 -- Writes:    nothing
 local counts = {}
-for i, group in ipairs(ARGV) do counts[i] = call('ZCARD', pending_key(group)) end
+for i, group in ipairs(ARGV) do counts[i] = count_pending(group) end
 return counts

@@ -28,6 +28,10 @@ end
 -- full scan isn't needed: the oldest job in each lane is in flight, released, or in the current or
 -- next turn, and jobs with the same turn number are sorted by age.
 local function read_head(group)
+  local oldest = { seq = now, payload = '' }
+  if is_damaged(pending_key(group), 'zset') or is_damaged(turns_key(group), 'hash') then
+    return oldest, true
+  end
   local ids = {}
   for i, lease in ipairs(leases[group]) do ids[i] = job_of(lease) end
   local turn = read_turn(group) or 0
@@ -36,7 +40,6 @@ local function read_head(group)
     local entry = call('ZRANGE', pending_key(group), from, '+inf', 'BYSCORE', 'LIMIT', 0, 1)[1]
     if entry then table.insert(ids, pending_job_of(entry)) end
   end
-  local oldest = { seq = now, payload = '' }
   local is_failing = false
   for _, id in ipairs(ids) do
     local job = read_job(id)
@@ -50,7 +53,7 @@ local rows = {}
 for _, group in ipairs(ARGV) do
   local oldest, is_failing = read_head(group)
   rows[#rows + 1] = {
-    call('ZCARD', pending_key(group)),
+    count_pending(group),
     read_score('gactive', group, 0),
     { read_score('glimit', group, default_ceiling), tonumber(default_ceiling) },
     read_score('gweight', group, 1),
