@@ -2,7 +2,7 @@
 
 import heapq
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import AsyncGenerator, Iterable, Sequence
 from typing import Any, Final
 
 from engine import ids
@@ -139,6 +139,12 @@ class Inspector:
         """
         entries = await self.read_entries(state, group, count)
         return await self._read_records(state, group, entries)
+
+    async def browse_by_age(self, group: str) -> AsyncGenerator[list[Record]]:
+        """Yield the waiting jobs of a group in pages, in the order in which they were enqueued."""
+        entries = await self.read_entries(State.WAITING, group)
+        for page in split_for_scripts(sorted(entries)):  # an entry starts with its `seq`
+            yield await self._read_records(State.WAITING, group, page)
 
     async def sample_waiting(self, group: str, count: int) -> list[Record]:
         """List up to ``count`` waiting jobs of a group, evenly spaced in queue order."""
