@@ -60,16 +60,42 @@ async def lift_early(sql: Connection, scope: PauseScope) -> None:
 
 
 _NOW: Final = sa.bindparam("now_ms", type_=rooms.c.pause_ends_ms.type)
-_SELECT_DUE: Final = sa.union_all(
-    sa.select(rooms.c.chat_id, rooms.c.id).where(rooms.c.pause_ends_ms <= _NOW),
-    sa.select(chats.c.id, sa.null()).where(chats.c.pause_ends_ms <= _NOW),
-).limit(sa.bindparam("limit", type_=sa.Integer))
+_DUE: Final = sa.union_all(
+    sa.select(rooms.c.chat_id, rooms.c.id, rooms.c.pause_ends_ms).where(
+        rooms.c.pause_ends_ms <= _NOW
+    ),
+    sa.select(chats.c.id, sa.null(), chats.c.pause_ends_ms).where(chats.c.pause_ends_ms <= _NOW),
+).subquery()
+_SELECT_DUE: Final = (
+    sa.select(_DUE, chats.c.tg_chat_id)
+    .join(chats, chats.c.id == _DUE.c.chat_id)
+    .order_by(_DUE.c.pause_ends_ms)
+    .limit(sa.bindparam("limit", type_=sa.Integer))
+)
+_SELECT_DUE_IN_CHAT: Final = _SELECT_DUE.where(chats.c.id == sa.bindparam("chat_id"))
 
 
-async def find_due(sql: Connection, now_ms: int, limit: int) -> list[PauseScope]:
-    """Find expired pauses, including lifted ones not yet cleared by ``pauses.forget_end``."""
-    found = await sql.execute(_SELECT_DUE, {"now_ms": now_ms, "limit": limit})
-    return [PauseScope._make(row) for row in found]
+class DuePause(NamedTuple):
+    """A pause whose time is up, with the ID of its Telegram chat."""
+
+    scope: PauseScope
+    ends_ms: int
+    tg_chat_id: int
+
+
+async def find_due(
+    sql: Connection, now_ms: int, limit: int, chat_id: ChatId | None = None
+) -> list[DuePause]:
+    """Find the expired pauses of one chat or of all, in the order of their ends.
+
+    This includes lifted ones that ``pauses.forget_end`` has not cleared yet.
+    """
+    query = _SELECT_DUE if chat_id is None else _SELECT_DUE_IN_CHAT
+    found = await sql.execute(query, {"now_ms": now_ms, "limit": limit, "chat_id": chat_id})
+    return [
+        DuePause(PauseScope(row.chat_id, row.id), row.pause_ends_ms, row.tg_chat_id)
+        for row in found
+    ]
 
 
 async def lift_due(sql: Connection, scope: PauseScope, now_ms: int) -> bool:

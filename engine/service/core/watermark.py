@@ -1,28 +1,39 @@
 """Tracks the time up to which the bot has received all updates from Telegram.
 
-A round only expires once this watermark has passed its deadline, because guesses that were sent in
-time may still be pending at Telegram.
+A round or a timed pause only ends once this watermark has passed its time, because guesses and
+commands that were sent earlier may still be pending at Telegram.
 """
 
+import math
 from typing import Final
 
 from engine import redis_keys
+from engine.game.days import DAY_MS
 from engine.lanes import write_even_if_full
 from engine.service.core.context import Services
-from engine.store import rounds
+from engine.store import pauses, rounds
 
 _MAX_CATCH_UP_MS: Final = 15_000
-"""A longer backlog at Telegram counts as a flood, which must not keep every round open."""
+"""A backlog that doesn't shrink for this long is a flood, which must not keep every round open."""
 _SAVE_INTERVAL_MS: Final = 1_000
+_IDLE_SAVE_INTERVAL_MS: Final = 60_000
+"""Applies while no round or pause waits, to spare the disk. Daily puzzles can close that late."""
 
 
 class Watermark:
-    """Advances the watermark for a process that receives updates."""
+    """Advances the watermark for a process that receives updates.
+
+    Attributes:
+        caught_up_ms: When this process last found no update pending, or 0.
+    """
 
     def __init__(self, services: Services) -> None:
         self._services = services
+        self.caught_up_ms = 0
         self._behind_since_ms: int | None = None
+        self._smallest_backlog = math.inf
         self._recorded_ms = 0
+        self._checked_ms = 0
         self._saved_ms = 0
 
     async def start(self) -> None:
@@ -38,24 +49,39 @@ class Watermark:
         follows_outage = at_ms - self._recorded_ms > _MAX_CATCH_UP_MS
         self._recorded_ms = at_ms
         if is_caught_up:
+            self.caught_up_ms = at_ms
             self._behind_since_ms = None
         elif self._behind_since_ms is None or follows_outage:
             self._behind_since_ms = at_ms
+            self._smallest_backlog = math.inf
         if self._behind_since_ms is not None and at_ms < self._behind_since_ms + _MAX_CATCH_UP_MS:
             return
-        if abs(at_ms - self._saved_ms) >= _SAVE_INTERVAL_MS:
-            self._saved_ms = at_ms
+        if abs(at_ms - self._checked_ms) >= _SAVE_INTERVAL_MS:
+            self._checked_ms = at_ms
             self._services.background.spawn(self._save(at_ms))
 
+    def record_backlog(self, pending: int) -> None:
+        """Record how many updates Telegram holds. The watermark waits while they get fewer."""
+        if self._behind_since_ms is not None and pending < self._smallest_backlog:
+            self._smallest_backlog = pending
+            self._behind_since_ms = self._recorded_ms
+
     async def _save(self, at_ms: int) -> None:
-        """Save the watermark if a round is waiting for it. An idle bot then spares the disk."""
+        if abs(at_ms - self._saved_ms) >= _IDLE_SAVE_INTERVAL_MS or await self._is_awaited(at_ms):
+            await write_even_if_full(self._services.redis, "SET", redis_keys.WATERMARK, at_ms)
+            self._saved_ms = at_ms
+
+    async def _is_awaited(self, at_ms: int) -> bool:
         async with self._services.database.reading() as sql:
-            if not await rounds.find_due(sql, at_ms, limit=1):
-                return
-        await write_even_if_full(self._services.redis, "SET", redis_keys.WATERMARK, at_ms)
+            due = await rounds.find_due(sql, at_ms, limit=1)
+            return bool(due or await pauses.find_due(sql, at_ms, limit=1))
 
 
-async def read_watermark_ms(services: Services) -> int | None:
-    """Return the last saved watermark, or None if no bot process has used this Redis yet."""
+async def read_watermark_ms(services: Services) -> int:
+    """Return the watermark, or the current time if no bot process has used this Redis yet.
+
+    It is at most a day old, because Telegram keeps no update for longer.
+    """
     saved = await services.redis.get(redis_keys.WATERMARK)
-    return None if saved is None else int(saved)
+    now_ms = services.clock.now_ms()
+    return now_ms if saved is None else max(int(saved), now_ms - DAY_MS)

@@ -1,13 +1,13 @@
 """Reads the queued guesses of a round, and lets a command wait until they are scored."""
 
 import asyncio
-from contextlib import suppress
+from collections.abc import Iterable
+from contextlib import aclosing, suppress
 from typing import Final, NamedTuple
 
-from engine.game.model import Round
+from engine.game.model import Room, Round
 from engine.ids import RoomId
 from engine.lanes import NO_CAP, Job, Record, State
-from engine.service.core import directory
 from engine.service.core.context import Services
 from engine.service.core.limits import find_ceiling, is_throttled
 from engine.service.core.requests import Request
@@ -33,36 +33,55 @@ class QueuedGuess(NamedTuple):
         return (self.guess.round_id, self.guess.emoji_ids) == (round_.id, round_.secret)
 
 
-async def read_queued(services: Services, round_: Round) -> list[QueuedGuess]:
-    """Return the guesses that a round has in the queue, in arrival order."""
-    inspector = services.guesses.of(round_.room_id).inspector
-    queued = {}
-    for state in (State.SCHEDULED, State.WAITING, State.IN_FLIGHT):  # jobs move in this direction
-        for job in await inspector.browse(state, round_.room_id, NO_CAP):
-            with suppress(UnreadableGuessError):
-                queued[job.seq] = QueuedGuess(job, GuessPayload.decode(job.payload))
-    in_order = [queued[seq] for seq in sorted(queued)]
-    return [each for each in in_order if each.guess.round_id == round_.id]
+async def read_queued(services: Services, round_: Round, enough: int = NO_CAP) -> list[QueuedGuess]:
+    """Return the guesses that a round has in the queue, in arrival order.
+
+    Newer waiting guesses may be left out once ``enough`` older ones are found.
+    """
+    room_id = round_.room_id
+    inspector = services.guesses.of(room_id).inspector
+    # Read the states in the order in which jobs pass through them.
+    scheduled = _decode(await inspector.browse(State.SCHEDULED, room_id, NO_CAP), round_)
+    waiting: dict[int, QueuedGuess] = {}
+    async with aclosing(inspector.browse_by_age(room_id)) as pages:
+        async for page in pages:
+            waiting |= _decode(page, round_)
+            if len(waiting) >= enough:
+                break
+    in_flight = _decode(await inspector.browse(State.IN_FLIGHT, room_id, NO_CAP), round_)
+    queued = scheduled | waiting | in_flight
+    return [queued[seq] for seq in sorted(queued)]
 
 
-async def wait_for_scoring(services: Services, request: Request) -> None:
-    """Wait until the guesses that are queued in the room of a command have been scored.
+def _decode(jobs: Iterable[Record], round_: Round) -> dict[int, QueuedGuess]:
+    """Return the readable guesses for a round, by ``Job.seq``."""
+    guesses = {}
+    for job in jobs:
+        with suppress(UnreadableGuessError):
+            guess = GuessPayload.decode(job.payload)
+            if guess.round_id == round_.id:
+                guesses[job.seq] = QueuedGuess(job, guess)
+    return guesses
+
+
+async def wait_for_scoring(services: Services, request: Request, room: Room, round_: Round) -> None:
+    """Make a command wait until the guesses that are queued for a round have been scored.
 
     The wait is brief unless the round is about to end. There is none in a flood or a paused room.
     """
-    playing = await directory.read_playing_room(services, request.location)
-    if playing is None or request.received_ms is None:
+    if request.received_ms is None or room.is_paused:
         return
-    room, round_ = playing
-    if room.is_paused or not 0 < await count_queued(services, room.id) <= _FLOOD_DEPTH:
+    if not 0 < await count_queued(services, room.id) <= _FLOOD_DEPTH:
         return
     clock = services.clock
     queued = await read_queued(services, round_)
     until_ms = request.received_ms + _WAIT_MS
     ceiling = find_ceiling(room.limits, services.guesses.of(room.id).ceiling)
-    is_ending = round_.is_time_up(clock.now_ms()) and not is_throttled(ceiling, len(queued))
-    if is_ending or any(each.wins(round_) for each in queued):
-        until_ms = max(request.received_ms, clock.started_ms) + _ENDING_WAIT_MS
+    is_ending = round_.is_closed_at(clock.now_ms()) and not is_throttled(ceiling, len(queued))
+    # A code that has waited for an earlier command was enqueued after this one was received.
+    won_ms = next((each.job.seq // 1_000 for each in queued if each.wins(round_)), 0)
+    if is_ending or won_ms:
+        until_ms = max(request.received_ms, clock.started_ms, won_ms) + _ENDING_WAIT_MS
     while queued and clock.now_ms() < until_ms:
         if not await _has_jobs_up_to(services, room.id, queued[-1].job.seq):
             return

@@ -59,7 +59,7 @@ async def _order_race(
     services: Services, round_: Round, claimed: Sequence[QueuedGuess]
 ) -> list[QueuedGuess]:
     claimed_ids = {each.job.id for each in claimed}
-    queued = await read_queued(services, round_)
+    queued = await read_queued(services, round_, enough=_MAX_BATCH)
     others = [each for each in queued if each.job.id not in claimed_ids]
     first = min((each for each in [*claimed, *others] if each.wins(round_)), key=_get_seq)
     if _is_backing_off(first):  # scoring it here could fail the other guesses too

@@ -37,7 +37,7 @@ async def end_without_reveal(services: Services, bot: Settings, chat: Chat) -> M
     await wait_until_idle(chat.telegram, services.redis)
     round_ = await read_round(bot, chat)
     async with unit_of_work(services) as work:
-        return await end_round(work, round_, "ended")
+        return await end_round(work, round_, "ended", work.now_ms)
 
 
 async def send_late(services: Services, bot: Settings, chat: Chat, *contents: Message) -> None:

@@ -21,7 +21,7 @@ from engine.service.admin.access import check_admin
 from engine.service.admin.settings import change_setting, show_menu
 from engine.service.core.context import Outcome, Services
 from engine.service.core.requests import Request
-from engine.service.play.backlog import wait_for_scoring
+from engine.service.play.rounds import catch_up
 
 _MAX_AGE_MS: Final = DAY_MS
 """Age at which a settings menu expires, because the values it shows may be out of date."""
@@ -71,7 +71,7 @@ class MenuPresses:
         if isinstance(action, MenuPage):
             return await show_menu(self._services, request, SettingsMenu(action, menu.message_id))
         if action.setting.is_pause:
-            await wait_for_scoring(self._services, request)
+            await catch_up(self._services, request)
         return await change_setting(self._services, request, action, menu.message_id)
 
 

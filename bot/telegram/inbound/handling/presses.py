@@ -20,7 +20,7 @@ from bot.telegram.client.telegram_client import TelegramClient
 from bot.telegram.client.toasts import Toast
 from bot.telegram.inbound.handling import comments
 from bot.telegram.inbound.handling.menu_presses import MenuPresses
-from bot.telegram.inbound.parsing.envelopes import IS_ON_BOARD, RECEIVED, SENT
+from bot.telegram.inbound.parsing.envelopes import IS_ON_BOARD
 from bot.telegram.inbound.parsing.senders import choose_location, to_account
 from bot.telegram.outbound import deletions
 from bot.texts.render import Renderer
@@ -35,6 +35,7 @@ from engine.service.core import directory
 from engine.service.core.context import Outcome, Services
 from engine.service.core.deleted import AccountDeletedError
 from engine.service.core.requests import Request
+from engine.service.core.updates import RECEIVED, SENT
 from engine.service.daily.groups import join_group
 from engine.service.play.views import read_own_guesses, read_rules
 

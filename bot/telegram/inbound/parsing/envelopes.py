@@ -7,13 +7,13 @@ from typing import Final, Self
 from pydantic import TypeAdapter
 
 from bot.command_parser import find_button, find_command, find_explicit_guess
-from bot.commands import COMMANDS_BY_NAME, Button, Check, Command, Query
+from bot.commands import Button, Check, Command, Query
 from bot.telegram.buttons import callback_data
 from bot.telegram.client.api import Json
 from engine import ids
 from engine.game.messages import Rejection
 from engine.game.request_id import Press, RequestId, message_request_id
-from engine.game.settings import OFF, Choice, MenuPage
+from engine.game.settings import Choice, MenuPage
 
 _MEMBERSHIP_FIELDS: Final = frozenset(
     {
@@ -24,15 +24,15 @@ _MEMBERSHIP_FIELDS: Final = frozenset(
         "new_chat_title",
     }
 )
-RECEIVED: Final = "received_ms"
-"""Custom update field that holds the receive time. Handlers read it from ``api_kwargs``."""
-SENT: Final = "sent_ms"
-"""Custom update field for ``Request.sent_ms``."""
 _REJECTION: Final = "rejection"
 """Custom update field for ``Request.rejection``."""
 _REJECTION_FORMAT: Final = TypeAdapter(Rejection)
 IS_ON_BOARD: Final = "is_on_board"
 """Custom field added to a callback query if the pressed button is on a board message."""
+LAST_LOSS: Final = "last_loss"
+"""Custom field of a callback query: the ID of a lost update that may have edited its draft."""
+REPEATS: Final = "repeats"
+"""Custom field of a waiting callback query: the ID of the press whose guess it sends again."""
 
 
 class UpdateKind(Enum):
@@ -122,11 +122,20 @@ class Envelope:
         return command is not None and command.changes_round
 
     @property
-    def ends_pause(self) -> bool:
-        """Whether this is /resume, its button, or the same choice in the settings menu."""
-        if isinstance(action := self.action, Choice):
-            return action.setting.is_pause and action.value == OFF
-        return self._command is COMMANDS_BY_NAME["resume"]
+    def may_change_mute(self) -> bool:
+        """Whether this changes the status of a member who is or was restricted."""
+        return any(side["status"] == "restricted" for side in self._statuses)
+
+    @property
+    def only_changes_rights(self) -> bool:
+        """Whether this changes the status of a member who neither joins nor leaves."""
+        return bool(self._statuses) and all(map(_is_in_chat, self._statuses))
+
+    @property
+    def _statuses(self) -> list[Json]:
+        if "chat_member" not in self.update:
+            return []
+        return [self.content["old_chat_member"], self.content["new_chat_member"]]
 
     @property
     def action(self) -> callback_data.Action | None:
@@ -170,6 +179,10 @@ class Envelope:
         return self.add_field(_REJECTION, fields)
 
 
+def _is_in_chat(member: Json) -> bool:
+    return member["status"] not in {"left", "kicked"} and member.get("is_member", True)
+
+
 def read_rejection(message: Json) -> Rejection | None:
     """Return what ``Envelope.add_rejection`` has added to a message, or None."""
     if _REJECTION not in message:
@@ -177,18 +190,8 @@ def read_rejection(message: Json) -> Rejection | None:
     return _REJECTION_FORMAT.validate_python(message[_REJECTION])
 
 
-def read_envelope(update: Json, received_ms: int | None = None) -> Envelope:
-    """Wrap a sanitized update in an ``Envelope``.
-
-    For a newly received update, pass ``received_ms`` to store the receive time in its content.
-    """
-    envelope = _classify_update(update)
-    if received_ms is not None:
-        envelope.content[RECEIVED] = received_ms
-    return envelope
-
-
-def _classify_update(update: Json) -> Envelope:
+def read_envelope(update: Json) -> Envelope:
+    """Wrap a sanitized update in an ``Envelope``."""
     match update:
         case {"callback_query": {"from": {"id": int(tg_user_id)}} as query}:
             tg_chat_id = query.get("message", {}).get("chat", {}).get("id", tg_user_id)

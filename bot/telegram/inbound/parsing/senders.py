@@ -7,13 +7,14 @@ from telegram.constants import ChatID, ChatType
 
 from bot.command_parser import find_explicit_guess
 from bot.telegram.client.api import Json
-from bot.telegram.inbound.parsing.envelopes import RECEIVED, SENT, read_rejection
+from bot.telegram.inbound.parsing.envelopes import read_rejection
 from bot.texts.names import clean_name
 from bot.texts.translations import find_language
 from engine.game.model import Account, ChatLocation, Room
 from engine.game.request_id import message_request_id
 from engine.service.core.requests import Request
 from engine.service.core.traffic import find_thread_id
+from engine.service.core.updates import RECEIVED, SENT, WAITS
 from engine.service.play.validation import TypedText
 
 
@@ -38,6 +39,7 @@ def read_request(message: Json) -> Request | None:
         channel_post_id=replied["message_id"] if replied.get("is_automatic_forward") else None,
         sent_ms=message.get(SENT),
         rejection=read_rejection(message),
+        has_waited=WAITS in message,
     )
 
 

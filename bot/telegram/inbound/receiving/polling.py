@@ -14,6 +14,7 @@ from bot.telegram.client.api import Json
 from bot.telegram.client.retries import retry_telegram
 from bot.telegram.inbound.parsing.sanitizer import ALLOWED_UPDATES, sanitize_update
 from bot.telegram.inbound.receiving.blocklist import UpdateFilter
+from bot.telegram.inbound.receiving.lost_presses import LostPresses
 from bot.telegram.inbound.receiving.poll_size import PollSize
 from bot.telegram.inbound.receiving.poller_election import PollerElection, PollerState
 from bot.telegram.inbound.receiving.polling_lock import build_polling_lock
@@ -21,7 +22,7 @@ from bot.telegram.inbound.receiving.shedding import FULL_POLL, Shedder
 from bot.telegram.inbound.receiving.update_mode import UpdateMode
 from bot.telegram.inbound.routing.inbox import LARGE_BATCH, Inbox
 from engine.lanes import REDIS_ERRORS
-from engine.retries import is_set_within
+from engine.retries import is_set_within, log_outage, summarize_error
 from engine.service.core.context import Services
 from engine.service.core.tasks import cancel_on_stop
 from engine.service.core.watermark import Watermark
@@ -34,6 +35,8 @@ _POSTPONE_S: Final = 0.5
 """Delay before polling again when the inbox can't store updates."""
 _LOWEST_OFFSET: Final = 1
 """Like no offset, this acknowledges nothing. Telegram delays a repeated offset by three seconds."""
+_POLLS_PER_MEASUREMENT: Final = 5
+"""While polls are full, the size of the backlog is requested after this many."""
 _HUNG_MS: Final = 60_000
 """If one attempt takes this long, the polling lock is left to expire, so a standby takes over."""
 
@@ -81,6 +84,9 @@ class Poller:
         self._shedder = Shedder(services.metrics)
         self.is_flooding: Final = self._shedder.is_flooding
         self._size = PollSize()
+        self._lost_presses = LostPresses(services)
+        self._background = services.background
+        self._is_measuring = False
         self._offset: int | None = None
         self._requested_offset: int | None = None
         self._attempt_started_ms: int | None = None
@@ -134,16 +140,22 @@ class Poller:
             return
         limit = self._size.limit
         is_retry = self._offset is not None and self._offset == self._requested_offset
+        asked_ms = self._clock.now_ms()
         updates = await self._fetch(limit, stop)
         if is_retry and len(updates) == 1:
             limit = 1  # Telegram limits a quick retry to one update, so more may be pending
         if not await self._lead(stop):  # Telegram delivers these updates to the new leader too
             return
         now_ms = self._clock.now_ms()
-        progress = _Progress(now_ms, is_caught_up=len(updates) < limit)
+        answered_ms = min(now_ms, asked_ms + _POLL_S * 1_000)  # this process may have stalled since
+        progress = _Progress(answered_ms, is_caught_up=len(updates) < limit)
         allowed = self._drop_blocked(updates)
         limit -= len(updates) - len(allowed)  # a full poll must still count as full
         admitted = self._shedder.shed(allowed, now_ms, limit)
+        full_polls = self._shedder.detector.full_polls
+        if full_polls and full_polls % _POLLS_PER_MEASUREMENT == 0 and not self._is_measuring:
+            self._is_measuring = True
+            self._background.spawn(self._measure_backlog())
         if not await self._store(admitted, updates):
             await self._postpone(stop)
         elif self._watermark is not None and not stop.is_set():
@@ -151,6 +163,19 @@ class Poller:
             routed = self._previous if len(updates) >= LARGE_BATCH else progress
             self._watermark.record(routed.at_ms, is_caught_up=routed.is_caught_up)
             self._previous = progress
+
+    async def _measure_backlog(self) -> None:
+        """Ask Telegram how many updates it holds. Without a response, a backlog is a flood."""
+        try:
+            info = await self._bot.get_webhook_info()
+        except TelegramError as error:
+            log_outage("backlog_unknown", error=summarize_error(error))
+            return
+        finally:
+            self._is_measuring = False
+        self._shedder.detector.record_backlog(info.pending_update_count)
+        if self._watermark is not None:
+            self._watermark.record_backlog(info.pending_update_count)
 
     async def _is_ready(self, stop: asyncio.Event) -> bool:
         """Return whether updates can be stored. If not, let another process try, and wait."""
@@ -215,11 +240,13 @@ class Poller:
     async def _store(self, admitted: list[Json], polled: list[Json]) -> bool:
         """Store a batch. Return False if Telegram must redeliver it."""
         sanitized = [sanitize_update(update, self._bot.username) for update in admitted]
+        losses = await self._lost_presses.mark(polled, sanitized)
         is_partly_shed = len(polled) == FULL_POLL and len(admitted) < FULL_POLL
         if not await self._inbox.store_poll(sanitized, is_partly_shed=is_partly_shed):
             return False
         if polled:
             self._offset = polled[-1]["update_id"] + 1  # the next poll acknowledges them
+            self._lost_presses.advance(polled[-1]["update_id"], losses)
         self.last_poll_ms = _now_ms()
         return True
 

@@ -22,7 +22,6 @@ from bot.settings import Settings
 from bot.telegram.client.api import Json
 from bot.telegram.client.retries import attempt_call, retry_telegram
 from bot.telegram.inbound.parsing import sanitizer
-from bot.telegram.inbound.parsing.envelopes import SENT
 from bot.telegram.inbound.receiving.blocklist import UpdateFilter
 from bot.telegram.inbound.receiving.update_mode import UpdateMode
 from bot.telegram.inbound.routing.inbox import Inbox
@@ -31,6 +30,7 @@ from engine.retries import log_outage
 from engine.service.core.context import Services
 from engine.service.core.metrics import ExceededLimit
 from engine.service.core.tasks import repeat
+from engine.service.core.updates import SENT
 from engine.service.core.watermark import Watermark
 
 _CONNECTIONS: Final = 100
@@ -118,7 +118,7 @@ class Webhook:
         return Response()
 
     async def _store_together(self, updates: list[Json]) -> list[bool]:
-        is_stored = await self._inbox.is_accepting() and await self._inbox.store(updates)
+        is_stored = await self._inbox.store(updates)
         now_ms = self._services.clock.now_ms()
         if not is_stored or any(SENT in update.get("message", {}) for update in updates):
             self._backlog_ends_ms = max(self._backlog_ends_ms, now_ms + _BACKLOG_MS)
@@ -154,6 +154,7 @@ class Webhook:
         await self._update_mode.renew_lease()
         asked_ms = self._services.clock.now_ms()
         info = await self._bot.get_webhook_info()
+        self._look_for_backlog(info)
         needs_change = await self._update_mode.needs_change(info.url)
         if self._update_mode.is_starting:
             await self._start(info)
@@ -165,6 +166,7 @@ class Webhook:
             self._update_mode.record_change()
         elif self._watermark and self.problem is None and await self._inbox.is_accepting():
             self._watermark.record(asked_ms, is_caught_up=not info.pending_update_count)
+            self._watermark.record_backlog(info.pending_update_count)
 
     async def _start(self, info: WebhookInfo) -> None:
         """Set the webhook at startup, even if it is already set: the secret may have changed."""
@@ -188,10 +190,15 @@ class Webhook:
         if problem not in {None, self.problem}:
             _log.error("updates_undelivered", url=self._url, waiting=waiting, error=problem)
         self.problem = problem
-        failed_at = info.last_error_date.timestamp() if info.last_error_date else 0
-        if waiting and failed_at > time.time() - _RECENT_ERROR_S:  # a chat may still be in backoff
-            self._backlog_ends_ms = self._services.clock.now_ms() + _CHECK_S * 1_000 + _ARRIVAL_MS
         self._record.pending_at_telegram = waiting
+
+    def _look_for_backlog(self, info: WebhookInfo) -> None:
+        """Keep arrivals from advancing the watermark while older updates may wait at Telegram."""
+        pending = info.pending_update_count
+        failed_at = info.last_error_date.timestamp() if info.last_error_date else 0
+        may_back_off = pending and failed_at > time.time() - _RECENT_ERROR_S
+        if may_back_off or pending > _CONNECTIONS:
+            self._backlog_ends_ms = self._services.clock.now_ms() + _CHECK_S * 1_000 + _ARRIVAL_MS
 
     async def _set_webhook(self) -> None:
         """Register the webhook. If Telegram rejects it, record the reason and re-raise.

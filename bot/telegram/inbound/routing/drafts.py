@@ -16,7 +16,8 @@ from engine.game.model import ChatLocation
 from engine.game.request_id import Press
 from engine.ids import RoundId
 from engine.lanes import RedisClient
-from engine.lanes.server import read_script
+from engine.lanes.server import Server, count_needed_replicas, read_script
+from engine.retries import log_outage
 
 
 class Edit(StrEnum):
@@ -27,13 +28,14 @@ class Edit(StrEnum):
     """Append an emoji unless the draft is full. Starts a new draft after a sent one."""
     ERASE = "erase"
     SEND = "send"
-    """Take the draft as a guess, unless it has been sent. A full draft then counts as sent."""
-    TAKE_BACK = "take_back"
-    """Undo the ``SEND`` of the same press, because its guess was rejected."""
+    """Take the draft as a guess. A full draft then counts as sent, even if it is rejected."""
 
 
 class DraftEdit(NamedTuple):
-    """An edit by a press. ``ADD`` needs ``emoji_id``. It and ``SEND`` need the code's length."""
+    """An edit by a press. ``ADD`` needs ``emoji_id``. It and ``SEND`` need the code's length.
+
+    ``last_loss`` is the ID of a lost update. If the draft hasn't seen it yet, it starts anew.
+    """
 
     press: Press
     location: ChatLocation
@@ -41,6 +43,7 @@ class DraftEdit(NamedTuple):
     edit: Edit
     emoji_id: str = ""
     places: int = 0
+    last_loss: int = 0
 
 
 class PressState(NamedTuple):
@@ -48,11 +51,13 @@ class PressState(NamedTuple):
 
     Attributes:
         guess: The emoji IDs that this press has sent, now or before a redelivery, or None.
+        first_press_id: The earlier press that has sent the same draft, or None.
         newest_board_id: The message ID of the current board, or 0 if none is recorded.
     """
 
     emoji_ids: tuple[str, ...]
     guess: tuple[str, ...] | None
+    first_press_id: str | None
     is_sent: bool
     is_duplicate: bool
     has_missed_score: bool
@@ -62,11 +67,18 @@ class PressState(NamedTuple):
 class Drafts:
     """Redis storage for draft guesses, one per player per round."""
 
-    def __init__(self, redis: RedisClient) -> None:
-        self._apply_presses = redis.register_script(read_script("bot.telegram", "apply_presses"))
+    def __init__(self, redis: RedisClient, replicas: int = 0) -> None:
+        self._redis = redis
+        self._replicas = replicas
+        self._script = read_script("bot.telegram", "apply_presses")
+        self._apply_presses = redis.register_script(self._script)
 
     async def apply(self, edits: Sequence[DraftEdit]) -> list[PressState]:
-        """Edit drafts in order, in one round trip. A redelivered button press has no effect."""
+        """Edit drafts in order, in one round trip. A redelivered button press has no effect.
+
+        Raises:
+            REDIS_ERRORS: If Redis is unavailable, or too few replicas acknowledge the edits.
+        """
         numbers_by_shard = defaultdict(list)
         for number, edit in enumerate(edits):
             numbers_by_shard[redis_keys.shard_of(edit.location.tg_chat_id)].append(number)
@@ -80,24 +92,32 @@ class Drafts:
     async def _run(self, edits: Sequence[DraftEdit]) -> Any:
         keys = []
         arguments: list[str | int] = []
-        for press, location, round_id, edit, emoji_id, places in edits:
+        for press, location, round_id, edit, emoji_id, places, last_loss in edits:
             keys += [
                 redis_keys.draft(location.tg_chat_id, round_id, press.tg_user_id),
                 redis_keys.missed_score(location.tg_chat_id, press.tg_user_id),
                 redis_keys.newest_board(*location.key),
                 redis_keys.draft_index(location.tg_chat_id, press.tg_user_id),
             ]
-            arguments += [press.id, edit, emoji_id, places]
-        return await self._apply_presses(keys, arguments)
+            arguments += [press.id, edit, emoji_id, places, last_loss]
+        if not count_needed_replicas(self._redis, self._replicas):
+            return await self._apply_presses(keys, arguments)  # shares a pipeline with other shards
+        command = ("EVAL", self._script, len(keys), *keys, *arguments)
+        (replies,) = await Server(self._redis, keys[0]).run_replicated(self._replicas, command)
+        return replies
 
 
 def _parse_state(reply: Sequence[Any]) -> PressState:
-    emoji_ids, guess, is_sent, is_duplicate, has_missed_score, newest_board = reply
+    emoji_ids, guess, first_id, is_sent, is_duplicate, has_missed_score, board, damaged_key = reply
+    if damaged_key:
+        prefix, _, _tg_user_id = damaged_key.decode().rpartition(":")
+        log_outage("damaged_key_replaced", key=f"{prefix}:USER_ID")
     return PressState(
         emoji_ids=tuple(emoji_ids.decode().split()),
         guess=None if guess is None else tuple(guess.decode().split()),
+        first_press_id=first_id and first_id.decode(),
         is_sent=bool(is_sent),
         is_duplicate=bool(is_duplicate),
         has_missed_score=bool(has_missed_score),
-        newest_board_id=int(newest_board or 0),
+        newest_board_id=board,
     )

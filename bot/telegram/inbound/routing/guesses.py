@@ -14,7 +14,7 @@ from bot.telegram.client.telegram_client import TelegramClient
 from bot.telegram.inbound.parsing.envelopes import Envelope
 from bot.telegram.inbound.parsing.senders import read_typed_text
 from bot.telegram.inbound.routing.keypad import Keypad, Tap
-from bot.telegram.inbound.routing.waiting import Verdicts, WaitingGuesses
+from bot.telegram.inbound.routing.waiting import Verdict, may_wait, read_lines, select_waiting
 from engine.game.messages import Rejection
 from engine.game.model import Ban, ChatLocation
 from engine.service.core.context import Outcome, Services
@@ -24,6 +24,16 @@ from engine.service.play import intake, validation
 from engine.service.play.validation import GuessContext, TypedText, ValidGuess
 
 _Contexts = dict[Envelope, GuessContext]
+_Verdicts = dict[Envelope, Verdict]
+
+
+class _Batch(NamedTuple):
+    """The texts and taps of a batch. Each has a request and a context."""
+
+    requests: dict[Envelope, Request]
+    contexts: _Contexts
+    texts: dict[Envelope, TypedText]
+    taps: dict[Envelope, Tap]
 
 
 class Leftovers(NamedTuple):
@@ -40,9 +50,9 @@ class Leftovers(NamedTuple):
 class Guesses:
     """Validates and enqueues guesses. Repeating a batch adds no duplicates."""
 
-    def __init__(self, services: Services, client: TelegramClient) -> None:
+    def __init__(self, services: Services, client: TelegramClient, replicas: int) -> None:
         self._services = services
-        self._keypad = Keypad(services, client)
+        self._keypad = Keypad(services, client, replicas)
         self._former_tg_chat_ids = TTLCache[int, int](10_000, ttl=60)
         """Maps new supergroup IDs to the old chat IDs, which rooms use until they are migrated."""
 
@@ -54,35 +64,54 @@ class Guesses:
         ``urgent`` are the commands among them that go into an urgent group.
         """
         self._remember_former_chats(envelopes)
-        texts, contexts = await self._read(envelopes)
-        waiting_guesses = WaitingGuesses(self._services, urgent)
-        stale = await waiting_guesses.look_for_resumes(contexts)
-        contexts |= await self._read_contexts({each: contexts[each].request for each in stale})
-        taps, verdicts = await self._check(texts, contexts)
-        waiting = await waiting_guesses.select(envelopes, contexts, verdicts)
-        return await self._finish(contexts, envelopes, taps, verdicts, waiting)
+        batch = await self._read(envelopes)
+        verdicts = self._check(batch, batch.contexts)
+        unsure = [each for each in verdicts if may_wait(batch.contexts[each], verdicts[each])]
+        lines = await read_lines(self._services, unsure)
+        # A command leaves the queue only after its commit. If a room is read again now, its guesses
+        # therefore find either the command queued or its effect.
+        contexts = await self._read_contexts({each: batch.requests[each] for each in unsure})
+        changed = {each: new for each, new in contexts.items() if new != batch.contexts[each]}
+        batch.contexts.update(changed)
+        verdicts |= self._check(batch, changed)
+        waiting = select_waiting(envelopes, urgent, lines, batch.contexts, verdicts)
+        return await self._finish(envelopes, batch, verdicts, waiting)
 
     async def accept_queued(self, envelopes: Sequence[Envelope]) -> Leftovers:
         """Accept guesses whose turn in the update queue has come. None of them waits again."""
-        texts, contexts = await self._read(envelopes)
-        taps, verdicts = await self._check(texts, contexts)
-        by_chat = {each.tg_chat_id: contexts[each] for each in verdicts}
+        batch = await self._read(envelopes)
+        verdicts = self._check(batch, batch.contexts)
+        by_chat = {each.tg_chat_id: batch.contexts[each] for each in verdicts if verdicts[each]}
         for context in by_chat.values():
             await intake.reopen_if_unreachable(self._services, context)
-        return await self._finish(contexts, envelopes, taps, verdicts, waiting=set())
+        return await self._finish(envelopes, batch, verdicts, waiting=set())
 
-    async def _read(
-        self, envelopes: Sequence[Envelope]
-    ) -> tuple[dict[Envelope, TypedText], _Contexts]:
-        """Return the texts of players, and the contexts of those texts and of the taps."""
+    async def _read(self, envelopes: Sequence[Envelope]) -> _Batch:
+        """Read the texts of players, and apply the taps to their drafts."""
         typed = {each: read_typed_text(each.content) for each in envelopes if each.may_be_guess}
         texts = {each: text for each, text in typed.items() if text is not None}
-        requests = await self._keypad.read([each for each in envelopes if each.is_tap])
-        requests |= {each: text.request for each, text in texts.items()}
+        tapped = await self._keypad.read([each for each in envelopes if each.is_tap])
+        requests = tapped | {each: text.request for each, text in texts.items()}
         contexts = await self._read_contexts(requests)
-        return texts, contexts | await self._read_former_chats(contexts)
+        taps = await self._keypad.apply({each: contexts[each] for each in tapped})
+        return _Batch(requests, contexts, texts, {tap.envelope: tap for tap in taps})
 
     async def _read_contexts(self, requests: Mapping[Envelope, Request]) -> _Contexts:
+        """Read the context of each guess, also under the old ID of a newly migrated supergroup.
+
+        A room keeps the old chat ID until the migration update is processed. In that short window,
+        guesses match no round under the new ID.
+        """
+        contexts = await self._look_up(requests)
+        moved = {}
+        for envelope, context in contexts.items():
+            if context.round is None and envelope.tg_chat_id in self._former_tg_chat_ids:
+                location = ChatLocation(self._former_tg_chat_ids[envelope.tg_chat_id])
+                moved[envelope] = replace(context.request, location=location)
+        found = await self._look_up(moved)
+        return contexts | {each: old for each, old in found.items() if old.room is not None}
+
+    async def _look_up(self, requests: Mapping[Envelope, Request]) -> _Contexts:
         contexts = await intake.read_contexts(self._services, list(requests.values()))
         return dict(zip(requests, contexts, strict=True))
 
@@ -91,73 +120,54 @@ class Guesses:
             if former_tg_chat_id := envelope.content.get("migrate_from_chat_id"):
                 self._former_tg_chat_ids[envelope.tg_chat_id] = former_tg_chat_id
 
-    async def _read_former_chats(self, contexts: _Contexts) -> _Contexts:
-        """Look up the guesses from newly migrated supergroups under their old chat IDs.
-
-        A room keeps the old chat ID until the migration update is processed. In that short window,
-        guesses match no round under the new ID.
-        """
-        moved = {}
-        for envelope, context in contexts.items():
-            if context.round is None and envelope.tg_chat_id in self._former_tg_chat_ids:
-                location = ChatLocation(self._former_tg_chat_ids[envelope.tg_chat_id])
-                moved[envelope] = replace(context.request, location=location)
-        found = await self._read_contexts(moved)
-        return {each: context for each, context in found.items() if context.room is not None}
-
-    async def _check(
-        self, texts: Mapping[Envelope, TypedText], contexts: _Contexts
-    ) -> tuple[list[Tap], Verdicts]:
-        """Apply the taps, and validate all guesses. Conversation gets no verdict."""
+    def _check(self, batch: _Batch, contexts: _Contexts) -> _Verdicts:
+        """Validate the texts, and the taps that send a guess."""
         clock = self._services.clock
-        verdicts = {}
-        for envelope, text in texts.items():
-            if verdict := validation.check_text(contexts[envelope], text, clock):
+        verdicts: _Verdicts = {}
+        for envelope, context in contexts.items():
+            if text := batch.texts.get(envelope):
+                verdicts[envelope] = validation.check_text(context, text, clock)
+            elif (tap := batch.taps[envelope]).guess is not None:
+                sender = context._replace(request=tap.credit(context.request))
+                verdict = validation.check_emoji_ids(sender, tap.edit.round_id, tap.guess, clock)
                 verdicts[envelope] = verdict
-        tapped = {each: context for each, context in contexts.items() if each not in texts}
-        taps = await self._keypad.apply(tapped) if tapped else []
-        for tap in taps:
-            if tap.guess is not None:
-                verdict = validation.check_emoji_ids(
-                    tap.context, tap.edit.round_id, tap.guess, clock
-                )
-                verdicts[tap.envelope] = verdict
-        return taps, verdicts
+        return verdicts
 
     async def _finish(
         self,
-        contexts: _Contexts,
         envelopes: Sequence[Envelope],
-        taps: Sequence[Tap],
-        verdicts: Verdicts,
+        batch: _Batch,
+        verdicts: _Verdicts,
         waiting: Collection[Envelope],
     ) -> Leftovers:
-        ready = [each for each in envelopes if each in verdicts and each not in waiting]
-        rejected = await self._enqueue({each: verdicts[each] for each in ready})
+        ready = [each for each in envelopes if each not in waiting]
+        results = await self._enqueue({each: verdicts.get(each) for each in ready})
+        taps = batch.taps
         if taps:
-            await self._keypad.answer(taps, rejected)
-        ignored = [each for each, context in contexts.items() if Ban.IGNORED in context.bans]
-        outdated = [tap.envelope for tap in taps if tap.round is None]
-        dropped = {*rejected, *ignored, *outdated}
+            await self._keypad.answer(taps.values(), results)
+        rejected = {each: value for each, value in results.items() if isinstance(value, Rejection)}
+        ignored = [each for each, context in batch.contexts.items() if Ban.IGNORED in context.bans]
+        outdated = [each for each, tap in taps.items() if tap.round is None]
+        dropped = {*rejected, *ignored, *outdated}.difference(waiting)
         self._services.metrics.traffic.count_dropped(each.update for each in dropped)
-        tapped = {tap.envelope: tap.guess for tap in taps}
         return Leftovers(
-            chatter=[each for each in envelopes if each.may_be_guess and each not in verdicts],
+            chatter=[each for each in ready if each.may_be_guess and each not in results],
             rejected={
                 each: each.add_rejection(rejection)
                 for each, rejection in rejected.items()
-                if each not in tapped
+                if each not in taps
             },
-            waiting={each: each.add_field(WAITS, tapped.get(each, ())) for each in waiting},
+            waiting={
+                each: taps[each].build_waiting() if each in taps else each.add_field(WAITS, ())
+                for each in waiting
+            },
         )
 
-    async def _enqueue(self, verdicts: Verdicts) -> dict[Envelope, Rejection]:
-        """Enqueue the valid guesses in one call, and return the rejections of all others."""
+    async def _enqueue(self, verdicts: _Verdicts) -> dict[Envelope, Outcome | Rejection]:
+        """Enqueue the valid guesses together, and return the result of every guess."""
         valid = {each: guess for each, guess in verdicts.items() if isinstance(guess, ValidGuess)}
-        results: dict[Envelope, object] = dict(verdicts)
-        if valid:
-            outcomes = await intake.enqueue(self._services, list(valid.values()))
-            results.update(zip(valid, outcomes, strict=True))
-        rejected = {each: value for each, value in results.items() if isinstance(value, Rejection)}
-        self._services.metrics.updates.labels(Outcome.ACCEPTED).inc(len(results) - len(rejected))
-        return rejected
+        outcomes = await intake.enqueue(self._services, list(valid.values()))
+        accepted = sum(isinstance(outcome, Outcome) for outcome in outcomes)
+        self._services.metrics.updates.labels(Outcome.ACCEPTED).inc(accepted)
+        rejected = {each: value for each, value in verdicts.items() if isinstance(value, Rejection)}
+        return rejected | dict(zip(valid, outcomes, strict=True))

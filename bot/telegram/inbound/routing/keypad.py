@@ -4,7 +4,8 @@
 """
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 from bot.telegram.buttons import callback_data
@@ -12,7 +13,7 @@ from bot.telegram.client.languages import choose_language
 from bot.telegram.client.telegram_client import TelegramClient
 from bot.telegram.client.toasts import Toast
 from bot.telegram.inbound.parsing import senders
-from bot.telegram.inbound.parsing.envelopes import IS_ON_BOARD, RECEIVED, SENT, Envelope
+from bot.telegram.inbound.parsing.envelopes import IS_ON_BOARD, LAST_LOSS, REPEATS, Envelope
 from bot.telegram.inbound.routing.drafts import DraftEdit, Drafts, Edit, PressState
 from bot.telegram.outbound import deletions
 from bot.texts.render import Renderer
@@ -24,7 +25,7 @@ from engine.service.admin.languages import read_chosen_languages
 from engine.service.core import directory
 from engine.service.core.context import Outcome, Services
 from engine.service.core.requests import Request
-from engine.service.core.updates import WAITS
+from engine.service.core.updates import RECEIVED, SENT, WAITS
 from engine.service.play import rejections
 from engine.service.play.validation import GuessContext
 
@@ -47,15 +48,32 @@ class Tap(NamedTuple):
     state: PressState
     guess: tuple[str, ...] | None
 
+    @property
+    def first_press_id(self) -> str | None:
+        """The earlier press of *Guess* whose draft this one sends again, or None."""
+        first_press_id: str | None = self.envelope.content.get(REPEATS)
+        return first_press_id or self.state.first_press_id
+
+    def credit(self, request: Request) -> Request:
+        """Give a repeated guess the request ID of its first press, so that it counts only once."""
+        if self.first_press_id is None:
+            return request
+        first = Press(self.envelope.tg_sender_id, self.first_press_id)
+        return replace(request, request_id=first.request_id, repeated_by=request.request_id)
+
+    def build_waiting(self) -> Envelope:
+        """Return a copy of the update that holds its guess, because the draft may change."""
+        return self.envelope.add_field(WAITS, self.guess).add_field(REPEATS, self.first_press_id)
+
 
 class Keypad:
     """Edits drafts and answers taps. It only reads the database, and doesn't wait for toasts."""
 
-    def __init__(self, services: Services, client: TelegramClient) -> None:
+    def __init__(self, services: Services, client: TelegramClient, replicas: int) -> None:
         self._services = services
         self._toasts = client.toasts
         self._last_languages = client.last_languages
-        self._drafts = Drafts(services.redis)
+        self._drafts = Drafts(services.redis, replicas)
 
     async def read(self, envelopes: Sequence[Envelope]) -> dict[Envelope, Request]:
         """Build the request of each tap. Only one that submits a draft gets an account."""
@@ -93,6 +111,8 @@ class Keypad:
 
     async def apply(self, contexts: Mapping[Envelope, GuessContext]) -> list[Tap]:
         """Apply taps to their drafts, in order. Repeating this returns the same guesses."""
+        if not contexts:
+            return []
         rounds = [_find_round(envelope, context) for envelope, context in contexts.items()]
         edits = list(map(_build_edit, contexts, contexts.values(), rounds, strict=True))
         states = await self._drafts.apply(edits)
@@ -101,45 +121,36 @@ class Keypad:
             map(Tap, contexts, contexts.values(), edits, rounds, states, guesses, strict=True)
         )
 
-    async def answer(self, taps: Sequence[Tap], rejected: Mapping[Envelope, Rejection]) -> None:
-        """Show the toasts, except for guesses that are queued, which the score worker answers."""
-        refused = [tap for tap in taps if tap.envelope in rejected]
-        to_explain = [tap for tap in refused if not await self._was_accepted(tap)]
-        taken_back = [tap for tap in to_explain if tap.round and tap.state.is_sent]
-        await self._drafts.apply([tap.edit._replace(edit=Edit.TAKE_BACK) for tap in taken_back])
+    async def answer(
+        self, taps: Collection[Tap], results: Mapping[Envelope, Outcome | Rejection]
+    ) -> None:
+        """Show the toasts, except for guesses that wait or that the score worker will answer."""
         await self._remove_old_boards(taps)
-
-        toasts = self._build_toasts(
-            taps, {tap.envelope: rejected[tap.envelope] for tap in to_explain}
-        )
-        for tap, toast in toasts:
-            envelope = tap.envelope
-            received_ms = envelope.content[RECEIVED]
-            self._toasts.show(envelope.tg_chat_id, tap.edit.press, toast, received_ms)
-        self._services.metrics.updates.labels(Outcome.ACCEPTED).inc(len(toasts))
-
-    def _build_toasts(
-        self, taps: Sequence[Tap], rejected: Mapping[Envelope, Rejection]
-    ) -> list[tuple[Tap, Toast]]:
-        """Describe drafts and rejections. A second press of *Guess* repeats the rejection."""
-        toasts = []
-        last_rejections: dict[tuple[int, RoundId], Rejection | None] = {}
+        shown = 0
         for tap in taps:
-            draft = tap.edit.press.tg_user_id, tap.edit.round_id
-            if tap.guess is not None or tap.edit.edit is not Edit.SEND:
-                last_rejections[draft] = rejected.get(tap.envelope)
-            if rejection := last_rejections.get(draft):
-                toasts.append((tap, self._explain(tap, rejection)))
-            elif tap.guess is None:
-                toasts.append((tap, _describe_draft(tap)))
-        return toasts
+            envelope = tap.envelope
+            if toast := await self._build_toast(tap, results.get(envelope)):
+                received_ms = envelope.content[RECEIVED]
+                self._toasts.show(envelope.tg_chat_id, tap.edit.press, toast, received_ms)
+                shown += 1
+        self._services.metrics.updates.labels(Outcome.ACCEPTED).inc(shown)
+
+    async def _build_toast(self, tap: Tap, result: Outcome | Rejection | None) -> Toast | None:
+        if tap.guess is None:
+            return _describe_draft(tap)
+        if isinstance(result, Rejection) and not await self._was_accepted(tap):
+            return self._explain(tap, result)
+        is_new = result is None or result is Outcome.ACCEPTED
+        if is_new or tap.first_press_id is None:
+            return None
+        return _describe_draft(tap)
 
     async def _was_accepted(self, tap: Tap) -> bool:
-        """Return whether a rejected guess is only the redelivery of an accepted one."""
+        """Return whether a rejected guess only repeats or redelivers an accepted one."""
         request, room, *_ = tap.context
-        if room is None or not tap.state.is_duplicate:
+        if room is None or not (tap.state.is_duplicate or tap.first_press_id):
             return False
-        return await rejections.is_known(self._services, room.id, request.request_id)
+        return await rejections.is_known(self._services, room.id, tap.credit(request).request_id)
 
     def _explain(self, tap: Tap, rejection: Rejection) -> Toast:
         renderer = _build_renderer(tap)
@@ -152,7 +163,7 @@ class Keypad:
             text = renderer.render_rejection_toast(rejection)
         return Toast(text, may_follow_missed_score=tap.state.has_missed_score)
 
-    async def _remove_old_boards(self, taps: Sequence[Tap]) -> None:
+    async def _remove_old_boards(self, taps: Iterable[Tap]) -> None:
         """Schedule the deletion of tapped boards whose round is over, or that have a successor.
 
         Duplicate boards can appear when a send is retried after getting no response.
@@ -188,14 +199,16 @@ def _build_edit(envelope: Envelope, context: GuessContext, round_: Round | None)
     draft = press, context.request.location, _find_round_id(envelope)
     if round_ is None or WAITS in envelope.content:  # a forged round ID must create no Redis key
         return DraftEdit(*draft, Edit.NONE)
+    emoji_id = ""
     match envelope.action:
         case callback_data.AddEmoji(index=index):
+            edit = Edit.ADD
             emoji_id = round_.keyboard[index] if index < len(round_.keyboard) else ""
-            return DraftEdit(*draft, Edit.ADD, emoji_id, round_.size.places)
         case callback_data.EraseEmoji():
-            return DraftEdit(*draft, Edit.ERASE)
+            edit = Edit.ERASE
         case _:
-            return DraftEdit(*draft, Edit.SEND, places=round_.size.places)
+            edit = Edit.SEND
+    return DraftEdit(*draft, edit, emoji_id, round_.size.places, envelope.content.get(LAST_LOSS, 0))
 
 
 def _find_guess(
@@ -214,7 +227,7 @@ def _describe_draft(tap: Tap) -> Toast:
     renderer = _build_renderer(tap)
     if tap.round is None:
         text = renderer.text("toast_old")
-    elif tap.edit.edit is Edit.SEND and tap.state.is_sent:
+    elif tap.guess is not None or (tap.edit.edit is Edit.SEND and tap.state.is_sent):
         text = renderer.text("toast_sent")
     else:
         emoji = tap.round.theme.emoji_of(tap.state.emoji_ids)

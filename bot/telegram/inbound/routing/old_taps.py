@@ -23,7 +23,7 @@ async def route_all(services: Services, router: Router) -> None:
             jobs += await lanes.inspector.browse(State.WAITING, group, updates.TOTAL_CAP)
         jobs.sort(key=lambda job: job.seq)
         queued = [json.loads(job.payload) for job in jobs if b"callback_query" in job.payload]
-        envelopes = router.read_envelopes(queued, received_ms=None)
+        envelopes = router.read_envelopes(queued)
         taps = [each for each in envelopes if each.is_tap and updates.WAITS not in each.content]
         for batch in batched(taps, updates.BATCH, strict=False):
             await router.route_queued(batch)

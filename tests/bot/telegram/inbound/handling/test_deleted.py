@@ -47,7 +47,7 @@ async def handle(services: Services, telegram: FakeTelegram) -> AsyncIterator[Ha
 
 
 def receive(services: Services, update: Json) -> Envelope:
-    return read_envelope(update, services.clock.now_ms())
+    return read_envelope(update).add_field("received_ms", services.clock.now_ms())
 
 
 async def delete(room: Room, user: User, pass_time: PassTime) -> None:

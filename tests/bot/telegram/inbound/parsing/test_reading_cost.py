@@ -59,7 +59,8 @@ def _build_message(text: str, name: str = "Ana") -> Json:
 
 def _read(update: Json) -> None:
     """Do what the poller and the inbox do with an update before they store it."""
-    envelope = read_envelope(sanitize_update(update, "our_bot"), received_ms=1)
+    envelope = read_envelope(sanitize_update(update, "our_bot"))
+    envelope.content["received_ms"] = 1
     if envelope.may_be_guess and (typed := read_typed_text(envelope.content)):
         parsing.read_guess(typed.text, ROUND)
         parsing.is_meant_as_guess(typed.text, ROUND)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Any, Final, NamedTuple
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 from telegram.error import NetworkError, TimedOut
 
@@ -182,8 +182,13 @@ async def _poll_all(line: Line, clock: _Clock, seed: int) -> dict[int, float]:
     telegram: Any = _Telegram(line, clock, seed)
     recorder: Any = _Recorder(clock)
     shared = SimpleNamespace(until_s=0)
-    redis = SimpleNamespace(lock=lambda *_, **__: _Lock(shared, clock))
-    services: Any = SimpleNamespace(redis=redis, clock=recorder, metrics=Metrics())
+    redis = SimpleNamespace(
+        lock=lambda *_, **__: _Lock(shared, clock), mget=AsyncMock(return_value=[None, None])
+    )
+    background = SimpleNamespace(spawn=lambda step: step.close())
+    services: Any = SimpleNamespace(
+        redis=redis, clock=recorder, metrics=Metrics(), background=background
+    )
     settings: Any = SimpleNamespace(redis_url="shared" if line.bots > 1 else None)
     stop = asyncio.Event()
     async with asyncio.TaskGroup() as tasks:

@@ -2,6 +2,7 @@
 
 import heapq
 import random
+from bisect import bisect
 from collections import Counter, deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
@@ -70,12 +71,16 @@ class Bot:
     def receive(self, *traffic: Iterable[Text]) -> None:
         """Poll until all texts have been fetched."""
         pending = deque(heapq.merge(*traffic))
+        sent_times_s = [text.sent_s for text in pending]
         while pending:
             self.now_s = max(self.now_s + self.round_trip_ms / 1_000, pending[0].sent_s)
             texts: dict[int, Text] = {}
             while pending and pending[0].sent_s <= self.now_s and len(texts) < FULL_POLL:
                 texts[next(self._update_ids)] = pending.popleft()
             self._process(texts)
+            if self.shedder.detector.full_polls % 5 == 1:
+                backlog = bisect(sent_times_s, self.now_s) - len(sent_times_s) + len(pending)
+                self.shedder.detector.record_backlog(backlog)
 
     def _process(self, texts: dict[int, Text]) -> None:
         if len(texts) < FULL_POLL:
@@ -208,9 +213,9 @@ def test_room_flooded_by_one_script_is_served_if_polling_never_catches_up(
 
 
 def test_backlog_that_shrinks_only_slowly_is_shed() -> None:
-    bot = Bot(capacity=1_000, now_s=60)
-    bot.receive(flood(450, 20))
-    assert bot.count_dropped("flooder") > 4_000
+    bot = Bot(capacity=1_000, now_s=10)
+    bot.receive(flood(450, 30))
+    assert bot.count_dropped("flooder") > 3_000
 
 
 def test_player_is_not_shed_for_a_burst_long_ago_or_two_guesses_in_one_second() -> None:

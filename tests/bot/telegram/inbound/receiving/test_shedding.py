@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
-from itertools import cycle, islice
+from itertools import batched, cycle, islice
 from typing import Final
 
 import pytest
@@ -104,10 +104,7 @@ def shedder() -> Shedder:
 
 @pytest.fixture
 def flooded(shedder: Shedder, group: Chat) -> Chat:
-    """A group that has triggered load shedding at time 0 and used up its burst allowances.
-
-    Its messages are dated long after time 0, so their dates say nothing about the delay.
-    """
+    """A group that has triggered load shedding at time 0 and used up its burst allowances."""
     script = group.telegram.user("Script")
     poll(shedder, tap(group, [script], 100) + type_texts(group, [script], 2_000))
     return group
@@ -133,47 +130,29 @@ async def test_nothing_is_shed_while_the_bot_keeps_up(
         assert count_read(flood) == len(flood)
 
 
+@on_each_kind
 @pytest.mark.parametrize(
-    ("age_ms", "is_shed"), [(0, False), (1_299, False), (1_300, True), (-1, True)]
+    ("pending", "is_shed"),
+    [
+        ([9_000, 8_500, 8_000, 7_500, 7_000, 6_500], False),
+        ([9_000, 8_750, 8_500, 8_250, 8_000, 7_750], False),
+        ([9_000, 8_800, 8_600, 8_400, 8_200, 8_000], True),
+        ([200, 250, 200, 299, 250, 200], False),
+        ([200, 300, 400, 500, 600, 700], True),
+        ([9_000], True),
+        ([], True),
+    ],
+    ids=["shrinks", "by half", "slowly", "short", "grows", "no more responses", "no response"],
 )
-async def test_full_polls_start_shedding_unless_their_dates_show_a_short_delay(
-    shedder: Shedder, group: Chat, ben: User, age_ms: int, *, is_shed: bool
+async def test_full_polls_start_shedding_unless_the_backlog_is_short_or_shrinks_fast(
+    shedder: Shedder, group: Chat, ben: User, send: Send, pending: list[int], *, is_shed: bool
 ) -> None:
-    flood = type_texts(group, [ben], 3_000)
-    poll(shedder, flood, now_ms=SECOND * 1_000 + age_ms)
+    flood = send(group, [ben], 3_000)
+    for number, polls in enumerate(batched(flood, 500, strict=True)):
+        poll(shedder, list(polls))
+        if number < len(pending):
+            shedder.detector.record_backlog(pending[number])
     assert (count_read(flood) < len(flood)) == is_shed
-
-
-async def test_shedding_allows_burst_of_20_presses_then_two_per_second(
-    shedder: Shedder, flooded: Chat
-) -> None:
-    flooders = create_crowd(flooded.telegram, 40)
-    for second, read_of_each in enumerate([20, 2]):
-        presses = tap(flooded, flooders, 1_000)
-        poll(shedder, presses, now_ms=second * 1_000)
-        assert count_read(presses) == 40 * read_of_each
-
-
-async def test_commands_beyond_a_burst_of_20_are_dropped_until_sender_slows_down(
-    shedder: Shedder, flooded: Chat
-) -> None:
-    flooders = create_crowd(flooded.telegram, 40)
-    for second, sent_by_each, read_of_each in (0, 25, 20), (1, 25, 0), (2, 3, 0), (4, 3, 2):
-        commands = type_texts(flooded, flooders, 40 * sent_by_each, "/top", date_s=SECOND + second)
-        poll(shedder, commands, now_ms=second * 1_000)
-        assert count_read(commands) == 40 * read_of_each
-
-
-async def test_presses_are_dropped_until_sender_slows_down(shedder: Shedder, flooded: Chat) -> None:
-    flooders = create_crowd(flooded.telegram, 100)
-    poll(shedder, tap(flooded, flooders, 2_100))
-    for now_ms in range(100, 3_001, 100):
-        presses = tap(flooded, flooders, 100)
-        poll(shedder, presses, now_ms)
-        assert count_read(presses) == 1  # the per-chat minimum of ten per second
-    presses = tap(flooded, flooders, 100)
-    poll(shedder, presses, now_ms=3_500)
-    assert count_read(presses) == 100
 
 
 async def test_chat_is_flagged_as_flooding_only_while_shedding_with_full_polls(
@@ -422,9 +401,14 @@ async def test_guesses_typed_by_200_players_during_downtime_all_count(
 
 
 async def test_shed_messages_are_counted_and_acknowledged(
-    services: Services, telegram: FakeTelegram, group: Chat, ben: User
+    services: Services,
+    telegram: FakeTelegram,
+    group: Chat,
+    ben: User,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    await queue_at_telegram(telegram, type_texts(group, [ben], 3_000, "hello", date_s=1))
+    await queue_at_telegram(telegram, type_texts(group, [ben], 1_300, "hello", date_s=1))
+    monkeypatch.setattr("bot.telegram.inbound.receiving.overload._BURST", 300)
     await fetch_all(services, telegram)
     shed = read_counter(services, "rejections", bound="shed_texts")
     assert 0 < shed <= 1_000

@@ -141,7 +141,7 @@ async def test_intake_does_not_wait_for_a_stalled_writer_that_has_locked_the_pla
 
 async def queue_as_in_0_21(room: Room, presses: Sequence[Json]) -> None:
     now_ms = room.services.clock.now_ms()
-    jobs = [build_job(read_envelope(press, now_ms)) for press in presses]
+    jobs = [build_job(read_envelope(press).add_field("received_ms", now_ms)) for press in presses]
     await room.services.updates.enqueue_many(jobs)
 
 

@@ -2,16 +2,17 @@
 
 import asyncio
 import re
-from dataclasses import replace
 
 import pytest
 
 from bot.telegram.inbound.routing.inbox import Inbox
+from engine import redis_keys
+from engine.game.days import DAY_MS
 from engine.game.messages import Reason, Rejection, RoundOver
 from engine.game.model import Account
 from engine.service.core.context import Services
 from engine.service.core.updates import group_of_chat
-from engine.service.core.watermark import Watermark, read_watermark_ms
+from engine.service.core.watermark import Watermark
 from engine.service.play.rounds import end_due_rounds
 from engine.store import rounds
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
@@ -187,13 +188,6 @@ async def test_code_sent_after_the_deadline_does_not_win(
     assert (await playing.round()).winner_id is None
 
 
-async def test_daily_puzzle_and_ended_round_ignore_the_send_time(playing: Room) -> None:
-    round_ = await playing.round()
-    assert round_.was_sent_in_time(round_.opened_ms)
-    assert not replace(round_, day=1).was_sent_in_time(round_.opened_ms)
-    assert not replace(round_, is_ended_early=True).was_sent_in_time(round_.opened_ms)
-
-
 async def test_round_waits_for_a_queued_guess_that_was_sent_in_time(
     inbox: Inbox, playing: Room, group: Chat, ana: User, *, pass_time: PassTime
 ) -> None:
@@ -206,22 +200,17 @@ async def test_round_waits_for_a_queued_guess_that_was_sent_in_time(
     assert await find_winner(playing) == "Ana"
 
 
-async def test_round_ends_within_an_hour_if_no_bot_returns(
-    inbox: Inbox, playing: Room, group: Chat, ana: User, *, pass_time: PassTime
+async def test_round_waits_for_a_bot_as_long_as_telegram_keeps_its_updates(
+    playing: Room, pass_time: PassTime
 ) -> None:
     services = playing.services
     await Watermark(services).start()
-    code = build_updates(group, ana, await playing.secret())
-    pass_time((10 + 50) * 60_000)
+    pass_time(DAY_MS)
     await end_due_rounds(services)
     assert not await playing.is_over()
-    pass_time(9 * 60_000)
+    pass_time(11 * 60_000)
     await end_due_rounds(services)
     assert await playing.is_over()
-
-    await inbox.store(code)
-    await handle_all(services, inbox)
-    assert [each.reason for each in await playing.messages(Rejection)] == [Reason.NO_ROUND]
 
 
 @pytest.fixture
@@ -230,11 +219,19 @@ async def due_round(playing: Room) -> None:
         await rounds.update(sql, (await playing.round()).id, deadline_ms=1)
 
 
-async def test_watermark_is_not_saved_while_no_round_waits_for_it(playing: Room) -> None:
-    services = playing.services
-    Watermark(services).record(services.clock.now_ms(), is_caught_up=True)
+async def read_saved_watermark(services: Services) -> int:
     await asyncio.gather(*services.background._tasks)
-    assert await read_watermark_ms(services) is None
+    return int(await services.redis.get(redis_keys.WATERMARK) or 0)
+
+
+async def test_watermark_is_saved_once_a_minute_while_nothing_waits_for_it(playing: Room) -> None:
+    services = playing.services
+    watermark = Watermark(services)
+    saved = []
+    for at_ms in (100_000, 159_000, 160_000):
+        watermark.record(at_ms, is_caught_up=True)
+        saved.append(await read_saved_watermark(services))
+    assert saved == [100_000, 100_000, 160_000]
 
 
 async def test_round_expires_while_webhook_updates_arrive_but_their_status_is_unavailable(
@@ -270,17 +267,20 @@ async def test_webhook_reports_a_backlog_only_while_messages_arrive_late(
 
 
 @pytest.mark.usefixtures("due_round")
+@pytest.mark.parametrize(
+    ("pending", "saved_ms"),
+    [([], 120_000), ([900, 900, 950], 120_000), ([900, 800, 700], 0)],
+    ids=["unknown", "standing", "shrinking"],
+)
 async def test_backlog_at_telegram_holds_the_watermark_back_unless_it_is_a_flood(
-    services: Services,
+    services: Services, pending: list[int], saved_ms: int
 ) -> None:
-    async def has_advanced() -> bool:
-        return bool(await read_watermark_ms(services))
-
     watermark = Watermark(services)
-    for at_ms in (100_000, 110_000, 115_000):
+    for number, at_ms in enumerate((100_000, 110_000, 120_000)):
         watermark.record(at_ms, is_caught_up=False)
-    await wait_until(has_advanced, "the watermark is saved")
-    assert await read_watermark_ms(services) == 115_000
+        if pending:
+            watermark.record_backlog(pending[number])
+    assert await read_saved_watermark(services) == saved_ms
 
 
 @pytest.mark.usefixtures("due_round")
@@ -288,10 +288,7 @@ async def test_outage_during_a_backlog_does_not_count_as_a_flood(services: Servi
     watermark = Watermark(services)
     for at_ms in (100_000, 200_000):
         watermark.record(at_ms, is_caught_up=False)
-    # Saves are a second apart, so this one is skipped if 200,000 was wrongly saved.
-    watermark.record(200_500, is_caught_up=True)
-    await wait_until(lambda: read_watermark_ms(services), "the watermark is saved")
-    assert await read_watermark_ms(services) == 200_500
+    assert await read_saved_watermark(services) == 0
 
 
 async def test_poller_reports_a_backlog_until_it_has_fetched_all_updates(
@@ -383,14 +380,20 @@ async def test_newgame_that_closely_follows_resume_starts_a_round(
 
 @pytest.mark.usefixtures("no_api_timeout")
 @pytest.mark.parametrize("way", ["typed", "tapped"])
-async def test_guess_is_scored_while_the_admin_lookup_for_a_pause_hangs(
+async def test_wrong_guess_is_scored_while_the_admin_lookup_for_a_pause_hangs(
     playing: Room, group: Chat, run_bot: RunBot, ana: User, ben: User, *, way: str
 ) -> None:
     group.telegram.faults.append(Fault("getChatAdministrators", delay_ms=600_000))
     await group.send(ben, "/pause")
     await send_code(playing, group, ana, way)
+    await group.send(ben, await playing.wrong())
+
+    async def count_scored() -> int:
+        return (await playing.round()).guess_count
+
     async with run_bot():
-        assert await read_winner(group) == "Ana"
+        assert await wait_until(count_scored, "the wrong guess is scored") == 1
+    assert not await playing.is_over(), "the code waits for the command"
 
 
 @pytest.mark.parametrize("way", ["typed", "tapped"])

@@ -1,0 +1,76 @@
+"""Presses that were lost or shed never leave a guess that nobody entered."""
+
+from collections.abc import Sequence
+
+import pytest
+
+from bot.telegram.client.api import Json, open_bot
+from bot.telegram.inbound.receiving.shedding import Shedder
+from testbed.fake_telegram import Chat, User
+from testbed.room import Room, score_all
+from testbed.waiting import wait_until
+from tests.bot.running import build_poller, make_settings
+from tests.bot.telegram.inbound.entry import build_press, build_tapped_guess
+from tests.support.tasks import running
+
+
+async def poll_in_new_process(room: Room, chat: Chat) -> None:
+    telegram = chat.telegram
+    async with open_bot(make_settings(telegram)) as bot:
+        await bot.initialize()
+        async with running(build_poller(room.services, bot).run):
+            await wait_until(lambda: not telegram.updates, "the bot has fetched everything")
+        await room.services.background.cancel()
+    await score_all(room.services)
+
+
+async def tap_keys(room: Room, chat: Chat, user: User, keys: Sequence[int | str]) -> list[Json]:
+    """Tap the emoji at some positions of the code, and *Guess* for "g"."""
+    round_ = await room.round()
+    digits = round_.id.removeprefix("GAM")
+    indexes = [round_.keyboard.index(emoji_id) for emoji_id in round_.secret]
+    data = [f"t{digits}:{indexes[key]}" if isinstance(key, int) else f"g{digits}" for key in keys]
+    return [await build_press(chat, user, each) for each in data]
+
+
+@pytest.mark.parametrize("loss", ["expired", "shed"])
+async def test_draft_that_lost_its_first_tap_does_not_absorb_the_next_guess(
+    playing: Room, group: Chat, ben: User, monkeypatch: pytest.MonkeyPatch, loss: str
+) -> None:
+    await group.send(ben, "Hello")
+    await poll_in_new_process(playing, group)
+    lost, *_ = await build_tapped_guess(playing, group, ben)
+    await build_tapped_guess(playing, group, ben)
+    if loss == "expired":
+        group.telegram.updates.acknowledge(lost)
+    else:
+
+        def shed(_self: Shedder, updates: list[Json], *_: object) -> list[Json]:
+            return [each for each in updates if each["update_id"] != lost["update_id"]]
+
+        monkeypatch.setattr(Shedder, "shed", shed)
+    await poll_in_new_process(playing, group)
+    round_ = await playing.round()
+    assert (round_.guess_count, round_.winner_id is not None) == (1, True)
+
+
+@pytest.mark.parametrize(("has_gap", "guess_count"), [(False, 1), (True, 0)])
+async def test_draft_from_before_a_downtime_goes_on_only_if_no_update_was_lost(
+    playing: Room, group: Chat, ben: User, *, has_gap: bool, guess_count: int
+) -> None:
+    await tap_keys(playing, group, ben, [3, 2])
+    await poll_in_new_process(playing, group)
+    if has_gap:
+        for lost in await tap_keys(playing, group, ben, [1, 0, "g", 2, 3]):
+            group.telegram.updates.acknowledge(lost)
+    await group.send(ben, "Hello")
+    await poll_in_new_process(playing, group)
+    await tap_keys(playing, group, ben, [1, 0, "g"])
+    await poll_in_new_process(playing, group)
+    assert (await playing.round()).guess_count == guess_count
+
+
+async def test_short_draft_is_kept_without_a_loss(playing: Room, group: Chat, ben: User) -> None:
+    await tap_keys(playing, group, ben, [0, 1, 2, "g", 3, "g"])
+    await poll_in_new_process(playing, group)
+    assert await playing.is_over()
