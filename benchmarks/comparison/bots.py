@@ -143,6 +143,10 @@ class RunningBot:
         """Kill the process with SIGKILL, and start another on the same data."""
         self._check_alive()
         self.kill()
+        self.restart()
+
+    def restart(self) -> None:
+        """Start a new process after ``kill``."""
         self._process = self._start()
 
     async def open_groups(self, count: int) -> list[Group]:
@@ -161,6 +165,13 @@ class RunningBot:
         query = "SELECT count(*) FROM guesses"
         with closing(sqlite3.connect(self._home / game.DATABASE)) as database:
             (count,) = database.execute(query).fetchone()
+        return int(count)
+
+    def count_stored_guesses_of(self, name: str) -> int:
+        """Count the guesses that Codemojex has stored for the players with a given name."""
+        query = "SELECT count(*) FROM guesses JOIN players ON players.id = player_id WHERE name = ?"
+        with closing(sqlite3.connect(self._home / game.DATABASE)) as database:
+            (count,) = database.execute(query, [name]).fetchone()
         return int(count)
 
     async def block_database(self, duration_s: float) -> None:
