@@ -14,8 +14,9 @@ FULL_PLACE: Final = 100
 STEP: Final = 20
 """Points deducted for each position that an emoji is away from the correct one."""
 ROUND_STARS: Final = 3
-"""The most leaderboard stars for winning a round with at least two players."""
-MISSES_PER_STAR: Final = 10
+"""The leaderboard stars for winning a round with at least two players."""
+MISS_LIMIT: Final = 50
+"""A winner with this many wrong guesses gets no stars, so that blind guessing doesn't pay."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,9 +99,13 @@ def percent(points: int, places: int) -> int:
     return (2 * points + places) // (2 * places)
 
 
-def count_round_stars(miss_count: int) -> int:
-    """Return the number of stars for a win that followed ``miss_count`` own wrong guesses."""
-    return max(ROUND_STARS - miss_count // MISSES_PER_STAR, 0)
+def count_round_stars(winner_misses: int) -> int:
+    """Return the stars for a win against others, given the stored ``Round.winner_misses``.
+
+    That is 0 or at least ``MISS_LIMIT``, so a win earns all stars or none. Values in between were
+    stored by 0.22.0, which took a star for every ten, and those wins keep what they were awarded.
+    """
+    return max(ROUND_STARS - winner_misses // 10, 0)
 
 
 def count_daily_stars(guess_count: int) -> int:

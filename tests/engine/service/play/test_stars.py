@@ -1,15 +1,19 @@
-"""A win earns three stars, and one fewer for every ten earlier guesses of the winner."""
+"""A win earns three stars, or none after 50 wrong guesses of the winner."""
+
+from dataclasses import replace
 
 import pytest
-from sqlalchemy import delete
+from sqlalchemy import delete, update
 
 from bot.texts.render import Renderer
 from engine.game.messages import Leaderboard, Profile, RoundOver
 from engine.game.model import Account
 from engine.service.core.context import Services
+from engine.service.play.miniapp_views import read_room_view
 from engine.service.workers.scoring import score_guesses
-from engine.store.tables import guesses
+from engine.store.tables import guesses, rounds
 from testbed.room import ANA, BEN, Room, score_all
+from tests.support.samples import OVER
 
 
 @pytest.fixture
@@ -22,6 +26,8 @@ async def room(services: Services) -> Room:
 async def miss(room: Room, account: Account, count: int) -> None:
     for number in range(count):
         await room.post(await room.wrong(number), account)
+        if number == 20:  # a player may have only 50 guesses waiting
+            await score_all(room.services)
 
 
 async def win(room: Room, account: Account) -> str:
@@ -39,9 +45,9 @@ async def read_stars(room: Room) -> dict[str, int]:
     return {winner.name: winner.stars for winner in top.all_time}
 
 
-@pytest.mark.parametrize(("misses", "stars"), [(0, 3), (9, 3), (10, 2), (19, 2), (20, 1), (29, 1)])
+@pytest.mark.parametrize(("misses", "stars"), [(0, 3), (10, 3), (49, 3), (50, 0)])
 @pytest.mark.parametrize("is_queued", [False, True])
-async def test_every_ten_own_guesses_cost_a_star(
+async def test_only_fifty_own_wrong_guesses_cost_the_stars(
     room: Room, misses: int, stars: int, *, is_queued: bool
 ) -> None:
     await miss(room, BEN, 12)
@@ -49,16 +55,15 @@ async def test_every_ten_own_guesses_cost_a_star(
     if not is_queued:
         await score_all(room.services)
     ending = await win(room, ANA)
-    assert await read_stars(room) == {"Ana": stars}
-    assert (f"{stars}★ of 3, after {misses} wrong guesses" in ending) == (stars < 3)
-    assert ("wrong guesses" in ending) == (stars < 3)
+    assert (await read_stars(room)).get("Ana", 0) == (await room.round()).stars == stars
+    assert ("No stars" in ending) == (stars == 0)
 
 
 async def test_win_without_stars_counts_as_a_win_but_not_for_the_leaderboard(room: Room) -> None:
     await miss(room, BEN, 1)
-    await miss(room, ANA, 45)
+    await miss(room, ANA, 55)
     ending = await win(room, ANA)
-    assert "0★ of 3, after 45 wrong guesses" in ending
+    assert "No stars after 55 wrong guesses" in ending
     assert "🥇" not in ending
     assert await read_stars(room) == {}
     await room.post("/me")
@@ -66,14 +71,33 @@ async def test_win_without_stars_counts_as_a_win_but_not_for_the_leaderboard(roo
     assert profile.wins == 1
 
 
-async def test_solo_round_does_not_mention_stars(room: Room) -> None:
-    await miss(room, ANA, 12)
-    assert "★" not in await win(room, ANA)
+@pytest.mark.parametrize("misses", [0, 50])
+async def test_solo_winner_is_told_that_stars_need_a_rival(room: Room, misses: int) -> None:
+    await miss(room, ANA, misses)
+    ending = await win(room, ANA)
+    assert "No stars: nobody else played." in ending
+    assert "wrong guesses" not in ending
+
+
+@pytest.mark.parametrize(("misses", "stars"), [(9, 3), (10, 2), (29, 1), (30, 0)])
+async def test_win_stored_with_the_earlier_penalty_keeps_its_stars(
+    room: Room, misses: int, stars: int
+) -> None:
+    """0.22.0 stored every count of wrong guesses, and took a star for every ten."""
+    await miss(room, BEN, 1)
+    await win(room, ANA)
+    async with room.services.database.transaction() as sql:
+        await sql.execute(update(rounds).values(winner_misses=misses))
+    view = await read_room_view(room.services, (await room.round()).room_id)
+    assert view.round is not None
+    assert (view.round.stars, view.round.costly_misses) == (stars, 0 if stars else misses)
+    unsent_ending = Renderer().render(replace(OVER, costly_misses=misses))
+    assert ("No stars after 30 wrong guesses" in unsent_ending) == (stars == 0)
 
 
 async def test_guesses_after_the_code_cost_nothing_even_if_they_overtake_it(room: Room) -> None:
     await miss(room, BEN, 1)
-    await miss(room, ANA, 9)
+    await miss(room, ANA, 49)
     await score_all(room.services)
     await room.post(await room.secret(), ANA)
     await miss(room, ANA, 5)
@@ -81,15 +105,15 @@ async def test_guesses_after_the_code_cost_nothing_even_if_they_overtake_it(room
     code, *later = await lanes.claim(10, 30_000)
     await score_guesses(room.services, later)
     await score_guesses(room.services, [code])
-    assert (await room.round()).guess_count == 16
+    assert (await room.round()).guess_count == 56
     assert await read_stars(room) == {"Ana": 3}
 
 
 async def test_guesses_that_retention_has_deleted_still_cost_stars(room: Room) -> None:
     await miss(room, BEN, 1)
-    await miss(room, ANA, 20)
+    await miss(room, ANA, 50)
     await score_all(room.services)
     async with room.services.database.transaction() as sql:
         await sql.execute(delete(guesses))
     await win(room, ANA)
-    assert await read_stars(room) == {"Ana": 1}
+    assert await read_stars(room) == {}
