@@ -3,13 +3,14 @@
 import re
 
 import pytest
+from redis.asyncio import Redis
 
 from bot.settings import Settings
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.rounds import live_boards, start_round
 from testbed.waiting import wait_until
-from tests.bot.running import RunBot
-from tests.bot.telegram.guessing import choose, open_menu
+from tests.bot.running import RunBot, wait_until_idle
+from tests.bot.telegram.guessing import choose, hold_messages, open_menu
 
 pytestmark = pytest.mark.usefixtures("no_chat_limits")
 
@@ -140,3 +141,29 @@ async def test_pause_notices_are_deleted_only_if_board_shows_the_pause(
         lambda: during_round.is_deleted and rejection.is_deleted, "notices are deleted"
     )
     assert (resumed.is_deleted, paused.is_deleted) == (False, False)
+
+
+@pytest.mark.parametrize("command", ["/newgame", "/board", "/endgame"])
+async def test_command_in_a_timed_pause_is_told_when_the_pause_ends(
+    bot: Settings, group: Chat, ana: User, ben: User, command: str
+) -> None:
+    await start_round(bot, group, ana)
+    await group.send(ana, "/pause 5")
+    await group.wait_for("⏸")
+    await group.send(ben, command)
+    assert "The pause ends at" in (await group.wait_for("The game is paused here")).text
+
+
+async def test_guess_in_a_pause_is_told_that_it_did_not_count_even_after_the_pause(
+    bot: Settings, redis: Redis, group: Chat, ana: User, ben: User
+) -> None:
+    right, _ = await start_round(bot, group, ana)
+    await group.send(ana, "/pause 5")
+    await group.wait_for("⏸")
+    async with hold_messages(group.telegram, redis):
+        for sender, text in ((ben, right), (ana, "/resume")):
+            await group.send(sender, text)
+            await wait_until_idle(group.telegram, redis)
+    reply = await group.wait_for("That guess didn't count. The game was paused when you sent it.")
+    assert "Ben" in reply.text
+    assert "/resume" not in reply.text

@@ -172,6 +172,12 @@ def test_reply_is_dropped_only_if_it_contradicts_the_pause_state() -> None:
     assert outbox.drain() == [RESUMED, rejection]
 
 
+@pytest.mark.parametrize("reason", [Reason.PAUSED, Reason.PAUSED_BY_OPERATOR])
+def test_reply_that_a_guess_did_not_count_outlasts_the_pause(reason: Reason) -> None:
+    rejection = Rejection(reason, is_guess=True)
+    assert Outbox(rejection, RESUMED).drain() == [RESUMED, rejection]
+
+
 @pytest.mark.parametrize("seed", range(20))
 def test_nothing_starves_while_members_cause_more_messages_than_there_are_calls(seed: int) -> None:
     rng = random.Random(seed)
