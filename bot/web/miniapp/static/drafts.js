@@ -7,13 +7,13 @@ const KEPT_ROUNDS = 8;
 const isDraftOf = (saved, playerId, roundId) =>
   saved.roundId === roundId && saved.player === playerId;
 
-/** Return a player's saved `{draft, place}` of a round, or undefined. */
+/** Return a player's saved `{draft, place, waiting}` of a round, or undefined. */
 export const loadDraft = (playerId, roundId) =>
   loadAll().find(saved => isDraftOf(saved, playerId, roundId));
 
-export function storeDraft(playerId, roundId, draft, place) {
+export function storeDraft(playerId, roundId, fields) {
   const others = loadAll().filter(saved => !isDraftOf(saved, playerId, roundId));
-  const kept = [...others, { player: playerId, roundId, draft, place }].slice(-KEPT_ROUNDS);
+  const kept = [...others, { player: playerId, roundId, ...fields }].slice(-KEPT_ROUNDS);
   try {
     localStorage.setItem(ITEM, JSON.stringify(kept));
   } catch {

@@ -8,7 +8,7 @@ import { describeRow, legendElements, rulesElements } from "./marks.js";
 import { chooseColours, lettersOf, nameOf, paint } from "./players.js";
 import { speak } from "./speech.js";
 import { drawStage, layOutStage } from "./stage.js";
-import { isClearable, isFull, isWaiting, scoredDraft, state } from "./state.js";
+import { isClearable, isDraftWaiting, isFull, isWaiting, scoredDraft, state } from "./state.js";
 import { clockText, percentOf, pointsText, text, timeOfDayText } from "./texts.js";
 
 const NOTICE_MS = 5_000;
@@ -185,10 +185,11 @@ function guessLabel() {
   const { draft, round } = state;
   if (round.state === "paused") return text("paused");
   if (round.state === "counting") return text("counting");
-  if (round.isDaily && isWaiting()) return waitingText(); // it has no score beside the slots
+  if (round.isDaily && isDraftWaiting()) return waitingText(); // it has no score beside the slots
   const missing = draft.filter(button => button === null).length;
   if (missing === draft.length) return text("pick", { count: missing });
   if (missing) return text("more", { count: missing });
+  if (isWaiting() && !isDraftWaiting()) return text("wait");
   const scored = scoredDraft();
   if (!scored || round.isDaily) return text("guess");
   return scored.isMine ? text("change_one") : text("had_that", { name: shortNameOf(scored) });
@@ -231,7 +232,7 @@ function drawScore() {
   const note = scoreNote(scored, gain);
   // Screen readers announce replaced text again, even if it is unchanged.
   if (output.textContent !== score + note) output.replaceChildren(score, create("small", "", note));
-  output.classList.toggle("waiting", isWaiting() && !scored);
+  output.classList.toggle("waiting", isDraftWaiting() && !scored);
   output.classList.toggle("up", gain > 0);
 }
 
@@ -244,7 +245,7 @@ function gainOf(scored) {
 }
 
 function scoreNote(scored, gain) {
-  if (!scored) return isWaiting() ? waitingText() : "";
+  if (!scored) return isDraftWaiting() ? waitingText() : "";
   if (gain === null) return nameOf(scored);
   const difference = `${Math.abs(gain)}%`;
   if (gain === 0) return `± ${difference}`;

@@ -14,7 +14,7 @@ export const state = {
   draft: [], // an index into the emoji keyboard for each position, or null
   place: null, // the position that the next emoji fills, or null
   base: null, // the scored guess that the draft was made from
-  sent: null, // the last guess sent from here: its buttons, joined by commas, and its base
+  sent: null, // the last guess sent from here: its `id`, its buttons joined by commas, and its `base`
   request: null, // the player's unanswered request: its `kind`, "guess" or "round", and its `status`
   notice: "", // the reaction to the player's last action, for a few seconds
   isOffline: false, // whether the event stream fails to reconnect
@@ -22,26 +22,30 @@ export const state = {
   isLeaving: false, // whether the player wants to see the next round
 };
 
-/** Switch to a round and restore its saved draft. */
+/** Switch to a round and restore its saved draft, and the guess that was waiting for its score. */
 export function enterRound(round) {
   const saved = loadDraft(session.playerId, round?.id);
   state.round = round;
   state.draft = saved?.draft ?? Array(round?.worth.length ?? 0).fill(null);
   state.place = saved ? saved.place : 0;
   state.base = null;
-  state.sent = null;
+  state.sent = saved?.waiting ?? null;
   state.request = null;
   state.notice = "";
   state.isLeaving = false;
 }
 
 export function saveDraft() {
-  const { round, draft, place } = state;
-  if (round) storeDraft(session.playerId, round.id, draft, place);
+  const { round, draft, place, sent } = state;
+  const waiting = isWaiting() ? { id: sent.id, guess: sent.guess } : null;
+  if (round) storeDraft(session.playerId, round.id, { draft, place, waiting });
 }
 
 /** Whether a guess waits for its score. */
 export const isWaiting = () => state.request?.kind === "guess";
+
+/** Whether the draft is the guess that waits for its score. */
+export const isDraftWaiting = () => isWaiting() && state.sent.guess === state.draft.join();
 
 export const isFull = () => !state.draft.includes(null);
 

@@ -44,9 +44,13 @@ export function clockText(ms) {
   return `${hours}:${inTwoDigits(minutes)}:${inTwoDigits(seconds)}`;
 }
 
-/** Format a Unix time as hours and minutes in the device's time zone. */
-export const timeOfDayText = ms =>
-  new Date(ms).toLocaleTimeString(`${language}-u-nu-latn`, { timeStyle: "short" });
+/** Format a Unix time in the device's time zone, with the weekday unless that is today. */
+export function timeOfDayText(ms) {
+  const date = new Date(ms);
+  const weekday = date.getDay() === new Date().getDay() ? undefined : "long";
+  const parts = { weekday, hour: "numeric", minute: "2-digit" };
+  return date.toLocaleString(`${language}-u-nu-latn`, parts);
+}
 
 const weekdays = new Intl.DateTimeFormat(language, { weekday: "narrow", timeZone: "UTC" });
 

@@ -1,0 +1,81 @@
+"""What the Mini App shows while it waits for a score or for statistics."""
+
+import pytest
+from playwright.async_api import Browser, expect
+
+from engine.service.operators.actions import set_global_pause
+from testbed.browser import MiniAppPlayer
+from testbed.room import ANA, OLGA, Room
+from tests.bot.web.miniapp.playing import secret_buttons, submit
+
+pytestmark = pytest.mark.slow
+
+on_round_and_daily = pytest.mark.parametrize(
+    ("start", "guess"), [("", (0, 1, 2, 2)), ("?tgWebAppStartParam=today", (0, 1, 2, 2, 2))]
+)
+
+
+@pytest.fixture(autouse=True)
+def short_score_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("bot.web.miniapp.app._SCORE_TIMEOUT_S", 0.2)
+
+
+@on_round_and_daily
+async def test_edited_draft_is_not_shown_as_being_scored(
+    room: Room, address: str, browser: Browser, start: str, guess: tuple[int, ...]
+) -> None:
+    await set_global_pause(room.services, OLGA, is_paused=True)
+    ana = await MiniAppPlayer.open(browser, address + start)
+    await submit(ana, *guess)
+    await ana.see("scoring …")
+    await ana.page.locator("#erase").tap()
+    await expect(ana.page.locator("#guess")).to_have_text("One more")
+    await ana.tap(3)
+    await expect(ana.page.locator("#guess")).to_have_text("Wait for your score …")
+    await expect(ana.page.get_by_text("scoring …")).to_have_count(0)
+    await set_global_pause(room.services, OLGA, is_paused=False)
+    await expect(ana.page.locator("#guess")).to_have_text("Guess")
+
+
+@on_round_and_daily
+async def test_waiting_guess_survives_a_reload_and_counts_once(
+    room: Room, address: str, browser: Browser, start: str, guess: tuple[int, ...]
+) -> None:
+    await set_global_pause(room.services, OLGA, is_paused=True)
+    ana = await MiniAppPlayer.open(browser, address + start)
+    await submit(ana, *guess)
+    await ana.see("scoring …")
+    await ana.page.reload()
+    await ana.see("scoring …")
+    await expect(ana.page.locator("#guess")).to_be_disabled()
+    assert await room.services.guesses.count_jobs() == 1
+    await set_global_pause(room.services, OLGA, is_paused=False)
+    await expect(ana.page.locator(".row")).to_have_count(1)
+    await expect(ana.page.get_by_text("scoring …")).to_have_count(0)
+    assert ana.errors == []
+
+
+async def test_rejected_guess_is_not_sent_again_after_a_reload(
+    room: Room, address: str, browser: Browser
+) -> None:
+    ana = await MiniAppPlayer.open(browser, address)
+    rejection = {"text": "Please try again a little later."}
+    await ana.page.route("**/guess", lambda route: route.fulfill(status=409, json=rejection))
+    await submit(ana, 0, 1, 2, 2)
+    await ana.see(rejection["text"])
+    await ana.page.unroute_all()
+    await ana.page.reload()
+    await expect(ana.page.locator("#guess")).to_be_enabled()
+    assert (await room.round()).guess_count == 0
+
+
+async def test_failure_of_the_statistics_is_shown_until_a_retry_succeeds(
+    room: Room, address: str, browser: Browser
+) -> None:
+    ana = await MiniAppPlayer.open(browser, f"{address}?tgWebAppStartParam=today")
+    await ana.page.route("**/page/daily", lambda route: route.fulfill(status=503))
+    await submit(ana, *await secret_buttons(Room(room.services, ANA.tg_user_id, is_private=True)))
+    await ana.see("I couldn't load your statistics. Trying again …")
+    await ana.page.unroute_all()
+    await expect(ana.page.locator(".record")).to_be_visible()
+    await expect(ana.page.locator("#panel")).not_to_contain_text("couldn't")
