@@ -5,9 +5,14 @@ from typing import Annotated, Final
 import typer
 
 from bot.cli.servers import find_operator, run_on_servers
-from bot.cli.targets import CHAT_ID, parse_target, suggest_search
+from bot.cli.targets import (
+    CHAT_ID,
+    describe_group,
+    find_rooms_of_chat,
+    parse_target,
+    suggest_search,
+)
 from bot.errors import ExitCode, ProgramError
-from bot.texts.operators import format_title
 from engine.game.model import ChatLocation
 from engine.game.operations import RoomFilter
 from engine.ids import RoomId
@@ -28,14 +33,14 @@ def block(
     *,
     yes: Annotated[bool, typer.Option("--yes", help="Skip the confirmation prompt.")] = False,
 ) -> None:
-    """Make the bot leave a group and ignore its updates. No game data is deleted.
+    """Make the bot ignore a group, including all its topics. No game data is deleted.
 
-    This applies to all topics. If somebody adds the bot back, it leaves again.
+    The bot may also leave the group. Adding it back doesn't lift the block.
     """
     location = run_on_servers(lambda services: _find_group(services, group))
-    name = _describe_group(location)
+    name = describe_group(location)
     if not yes:
-        typer.confirm(f"Leave {name}, and ignore it until it is unblocked?", abort=True)
+        typer.confirm(f"Block {name}? The bot will ignore it, and may leave it.", abort=True)
     if _set_block(location, is_blocked=True):
         typer.echo(f"Blocked {name}. To undo this, run `codemojex unblock {location.tg_chat_id}`.")
     else:
@@ -43,12 +48,12 @@ def block(
 
 
 def unblock(group: Group) -> None:
-    """Allow a blocked group to add the bot again."""
+    """Allow a blocked group to play again."""
     location = run_on_servers(lambda services: _find_group(services, group))
-    name = _describe_group(location)
+    name = describe_group(location)
     blocked = run_on_servers(blocks.read_blocked_groups)
     if location.tg_chat_id in blocked and _set_block(location, is_blocked=False):
-        typer.echo(f"Unblocked {name}. A member must add the bot again.")
+        typer.echo(f"Unblocked {name}. If the bot has left, a member must add it again.")
     else:
         typer.echo(f"Nothing changed: {name} is not blocked.")
         if blocked:  # it may have become a supergroup, which has a new chat ID
@@ -58,7 +63,7 @@ def unblock(group: Group) -> None:
 async def _describe_blocked(services: Services) -> list[str]:
     room_ids = await list_matching_rooms(services, RoomFilter(kind="blocked"), _MAX_LISTED)
     rooms = await read_rooms(services, room_ids)
-    return sorted({_describe_group(room.location) for room in rooms.values()})
+    return sorted({describe_group(room.location) for room in rooms.values()})
 
 
 def _set_block(location: ChatLocation, *, is_blocked: bool) -> bool:
@@ -77,7 +82,7 @@ async def _find_group(services: Services, text: str) -> ChatLocation:
     """
     if not CHAT_ID.fullmatch(text):
         room = await status.get_room(services, RoomId(parse_target(text)))
-    elif found := await status.list_rooms_of_chat(services, int(text)):
+    elif found := await find_rooms_of_chat(services, int(text)):
         room = found[0]
     elif int(text) < 0:
         return ChatLocation(int(text), title=blocks.UNKNOWN_TITLE)
@@ -89,11 +94,7 @@ async def _find_group(services: Services, text: str) -> ChatLocation:
         )
     if room.is_private:
         raise ProgramError(
-            f"a bot can't leave a private chat; to stop this one, run `codemojex pause {room.id}`",
+            f"a private chat can't be blocked; to stop this one, run `codemojex pause {room.id}`",
             ExitCode.USAGE,
         )
     return room.location
-
-
-def _describe_group(location: ChatLocation) -> str:
-    return f"{format_title(location.title)} (chat {location.tg_chat_id})"

@@ -7,6 +7,9 @@ from typing import Any, Final
 import typer
 
 from bot.errors import ExitCode, ProgramError
+from bot.texts.operators import format_title
+from engine.game.model import ChatLocation, Room
+from engine.game.operations import list_group_ids
 from engine.ids import ROOM, BadId, RoomId, check
 from engine.service.core.context import Services
 from engine.service.operators import status
@@ -46,7 +49,7 @@ async def find_room_id(services: Services, target: str) -> RoomId:
     """
     if not CHAT_ID.fullmatch(target):
         return RoomId(target)
-    rooms = await status.list_rooms_of_chat(services, int(target))
+    rooms = await find_rooms_of_chat(services, int(target))
     if len(rooms) == 1:
         return rooms[0].id
     if not rooms:
@@ -57,6 +60,25 @@ async def find_room_id(services: Services, target: str) -> RoomId:
         f"{', '.join(topics)}; `codemojex rooms --search {target}` shows the busiest",
         ExitCode.USAGE,
     )
+
+
+async def find_rooms_of_chat(services: Services, tg_chat_id: int) -> list[Room]:
+    """List the rooms for a chat ID, oldest first.
+
+    Raises:
+        ProgramError: If the chat is unknown, but a group has this ID with ``-`` or ``-100``.
+    """
+    if rooms := await status.list_rooms_of_chat(services, tg_chat_id):
+        return rooms
+    for tg_group_id in list_group_ids(tg_chat_id):
+        if similar := await status.list_rooms_of_chat(services, tg_group_id):
+            group = describe_group(similar[0].location)
+            raise ProgramError(f"unknown chat {tg_chat_id}; did you mean {group}?", ExitCode.USAGE)
+    return []
+
+
+def describe_group(location: ChatLocation) -> str:
+    return f"{format_title(location.title)} (chat {location.tg_chat_id})"
 
 
 def suggest_search(text: str) -> str:

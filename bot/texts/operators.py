@@ -31,8 +31,9 @@ def describe_jobs(guesses: int, updates: int) -> str:
 def describe_stray(stray: StrayTraffic) -> str:
     """Describe the traffic of a group outside its rooms."""
     rates = stray.traffic
+    title = f" (\u2068{format_title(stray.title)}\u2069)" if stray.title else ""
     return (
-        f"{'Blocked chat' if stray.is_blocked else 'Chat'} {stray.tg_chat_id} sends "
+        f"{'Blocked chat' if stray.is_blocked else 'Chat'} {stray.tg_chat_id}{title} sends "
         f"{rates.updates_per_minute:,} updates/min ({rates.dropped_per_minute:,} dropped) "
         "that belong to no room."
     )

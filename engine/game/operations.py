@@ -10,6 +10,16 @@ from engine.ids import ActionId, PlayerId
 Values = Mapping[str, int | str | None]
 PRIVATE_CHAT_TITLE: Final = "private chat"
 """What operators see instead of the empty title of a private chat."""
+SUPERGROUP_OFFSET: Final = 1_000_000_000_000
+"""The offset between a supergroup's chat ID and its ID in links and exports."""
+
+
+def list_group_ids(number: int) -> tuple[int, int]:
+    """Return the chat IDs of the basic group and the supergroup that a number may stand for.
+
+    Exports and links omit the prefix ``-`` or ``-100``: https://core.telegram.org/api/bots/ids
+    """
+    return -abs(number), -abs(number) - SUPERGROUP_OFFSET
 
 
 class ActionType(StrEnum):

@@ -18,7 +18,7 @@ from engine.service.core.traffic import MAX_REPORTED, TrafficMeter, sum_traffic
 from engine.service.core.updates import group_of_chat
 from engine.service.operators.blocks import set_block
 from engine.service.operators.overview import Overview, StrayTraffic, read_overview
-from engine.service.operators.status import Rates, read_history
+from engine.service.operators.status import Rates, RoomState, read_history
 from testbed.fake_telegram import Chat, User
 from testbed.room import OLGA, Room
 from tests.bot.telegram.inbound.entry import (
@@ -83,8 +83,21 @@ async def test_traffic_of_a_blocked_forum_is_shown_by_topic_across_processes(
     overview = await read(services)
     assert [each.traffic for each in overview.rooms] == [Rates(90, 90), Rates(0, 0)]
     assert overview.rooms[0].id == room_id
-    stray = StrayTraffic(-1, is_blocked=True, traffic=Rates(180, 180))
+    stray = StrayTraffic(-1, Rates(180, 180), room_id, "Chat 1", is_blocked=True)
     assert overview.traffic_without_room == [stray]
+
+
+async def test_room_without_a_backlog_is_idle_only_if_it_sends_nothing(
+    services: Services, group: Chat
+) -> None:
+    await Room(services, group.id).post("/newgame")
+    assert (await read(services)).rooms[0].state is RoomState.IDLE
+    async with open_inbox(services, group.telegram) as inbox:
+        for count, state in ((1, RoomState.SERVED), (200, RoomState.MANY_UPDATES)):
+            await inbox.store(build_crowd_updates(group, "/help", people=1, each=count))
+            await handle_all(services, inbox)
+            (room,) = (await read(services)).rooms
+            assert (room.waiting, room.state) == (0, state)
 
 
 def test_shed_updates_are_counted() -> None:

@@ -7,15 +7,15 @@ import pytest
 from httpx import AsyncClient
 
 from engine.game.messages import AdminAction
-from engine.game.model import Account
+from engine.game.model import Account, ChatLocation
 from engine.game.operations import Action, ActionType
 from engine.ids import UPDATE
 from engine.lanes import State, Submission
 from engine.service.core.context import Services
-from engine.service.core.directory import register_private_room
+from engine.service.core.directory import register_private_room, register_room
 from engine.service.core.updates import group_of_chat
 from engine.service.operators import actions
-from engine.service.operators.blocks import read_blocked_groups
+from engine.service.operators.blocks import UNKNOWN_TITLE, read_blocked_groups, set_block
 from engine.service.operators.status import count_waiting, list_waiting_players, read_dead_by_room
 from testbed.room import BEN, OLGA
 from testbed.waiting import wait_until
@@ -167,7 +167,41 @@ async def test_group_is_blocked_and_unblocked_after_a_confirmation(
 
     await submit(client, await ask(client, "unblock", room=room_id))
     assert await read_blocked_groups(services) == {}
-    assert "A member must add the bot again" in await read(client, "room", room=room_id)
+    page = await read(client, "room", room=room_id)
+    assert "The group was blocked" in page
+    assert "The bot has left" not in page
+
+
+async def test_blocked_group_is_listed_with_its_chat_id_and_not_as_paused(
+    services: Services, client: AsyncClient
+) -> None:
+    await set_block(services, OLGA, ChatLocation(-1009, title=UNKNOWN_TITLE), is_blocked=True)
+    assert "chat -1009" in await read(client, "", kind="blocked")
+    for is_paused in (False, True):
+        await actions.set_global_pause(services, OLGA, is_paused=is_paused)
+        assert "No matching rooms." in await read(client, "", kind="paused")
+
+
+async def test_blocked_group_that_floods_outside_its_rooms_is_named_and_can_be_unblocked(
+    services: Services, client: AsyncClient
+) -> None:
+    room, room_id = await open_room(services, -1001, "<b>Spammers")
+    await set_block(services, OLGA, room.location, is_blocked=True)
+    services.metrics.traffic.updates[-1001, 7] += 100
+    await services.beat()
+    _, _, notice = (await read(client, "")).partition("Blocked chat -1001")
+    notice, _, _ = notice.partition("</p>")
+    assert "&lt;b&gt;Spammers" in notice
+    assert f"verb=unblock&amp;room={room_id}" in notice
+
+
+async def test_confirmation_of_a_block_shows_the_whole_forum(
+    services: Services, client: AsyncClient
+) -> None:
+    room = await register_room(services, ChatLocation(-1001, 7, "Forum", has_topics=True))
+    page = await read(client, "confirm", verb="block", room=room.id)
+    assert "all topics</td>" in page
+    assert "topic 7" not in page
 
 
 async def test_private_chat_is_never_blocked_and_does_not_show_its_user_id(

@@ -7,6 +7,7 @@ from httpx import AsyncClient
 from bot.texts.operators import format_title
 from engine.game.model import ChatLocation
 from engine.game.operations import RoomFilter
+from engine.service.core.chats import move_chat
 from engine.service.core.context import Services
 from engine.service.core.directory import register_private_room, register_room
 from engine.service.operators import actions
@@ -72,3 +73,23 @@ async def test_search_ignores_the_order_of_words_and_the_shape_of_punctuation(
     searches = {"Mom's": 0, "Springfield 2020": 1, "2020 springfield": 1, '"a-z" dad\u2019s': 2}
     for text, index in (searches | {"Moms": 0}).items():
         assert await list_matching_rooms(services, RoomFilter(text), 9) == [rooms[index].id], text
+
+
+@on_both
+async def test_search_ignores_accents(services: Services) -> None:
+    titles = ["Família", "Nguyễn Ёлка", "Cafe\u0301 Zoo", "한국 " + "aeiou" * 25]
+    rooms = [await register_room(services, ChatLocation(-n, title=t)) for n, t in enumerate(titles)]
+    searches = {"familia": 0, "FAMÍLIA": 0, "nguyen елка": 1, "café zoö": 2, titles[3]: 3}
+    for text, index in searches.items():
+        assert await list_matching_rooms(services, RoomFilter(text), 9) == [rooms[index].id], text
+
+
+@on_both
+async def test_group_is_found_by_its_former_chat_id_and_without_the_prefix(
+    services: Services,
+) -> None:
+    room = await register_room(services, ChatLocation(-4567, title="Upgraded"))
+    await register_room(services, ChatLocation(-1001234567891, title="Other"))
+    await move_chat(services, -4567, -1001234567890)
+    for text in ("-4567", "4567", "-1001234567890", "1001234567890", "1234567890", "-1234567890"):
+        assert await list_matching_rooms(services, RoomFilter(text), 9) == [room.id], text
