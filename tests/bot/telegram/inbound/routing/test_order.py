@@ -510,7 +510,7 @@ async def test_newgame_after_endgame_lets_the_earlier_guesses_count(
     for text in (await playing.wrong(), "/endgame", "/newgame"):
         await group.send(group.owner, text)
     async with run_bot():
-        assert "1 guess in" in (await group.wait_for("The round was stopped.")).text
+        assert "1 guess in" in (await group.wait_for("The round was stopped")).text
         await group.wait_for("Round 2")
 
 

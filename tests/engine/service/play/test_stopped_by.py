@@ -1,0 +1,40 @@
+"""The round-over message names the member who stopped the round."""
+
+import pytest
+
+from bot.texts.names import name_html
+from bot.texts.render import Renderer
+from engine.game.messages import RoundOver
+from engine.game.model import Account
+from engine.service.core.context import Services
+from engine.store.privacy import NO_NAME
+from testbed.room import BEN, Room
+from tests.engine.service.deleting import finish_deletions, press_delete
+
+
+async def stop_round(room: Room, account: Account | None) -> None:
+    await room.post("/newgame", account)
+    await room.post("/endgame", account)
+
+
+async def read_first_line(room: Room) -> str:
+    (over,) = await room.messages(RoundOver)
+    return Renderer(is_private=room.location.is_private).render(over).splitlines()[0]
+
+
+async def test_stopper_is_named_until_they_delete_their_data(services: Services) -> None:
+    room = Room(services)
+    await stop_round(room, BEN)
+    assert f"stopped by {name_html('Ben')}." in await read_first_line(room)
+    await press_delete(room, BEN)
+    await finish_deletions(services)
+    assert f"stopped by {name_html(NO_NAME)}." in await read_first_line(room)
+
+
+@pytest.mark.parametrize(("tg_chat_id", "account"), [(-1, None), (BEN.tg_user_id, BEN)])
+async def test_anonymous_admin_and_player_in_a_private_chat_are_not_named(
+    services: Services, tg_chat_id: int, account: Account | None
+) -> None:
+    room = Room(services, tg_chat_id, is_private=tg_chat_id > 0)
+    await stop_round(room, account)
+    assert await read_first_line(room) == "🏁 The round was stopped. Nobody cracked it."
