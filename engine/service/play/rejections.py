@@ -8,7 +8,6 @@ from engine.game.messages import Reason, RejectedError, Rejection
 from engine.game.request_id import RequestId
 from engine.ids import RoomId, RoundId
 from engine.service.admin import access
-from engine.service.admin.pause import read_ongoing_pause
 from engine.service.core import directory
 from engine.service.core.context import Outcome, Services
 from engine.service.core.requests import Request
@@ -46,10 +45,6 @@ async def reject_unless_known(
         if not await _try_to_warn_anonymous(services, room.id, rejection.round_id):
             return Outcome.REJECTED
         rejection = replace(rejection, round_id=None)  # the warning outlasts the round
-    elif rejection.reason is Reason.PAUSED and rejection.is_guess:
-        async with services.database.reading() as sql:
-            pause = await read_ongoing_pause(sql, room, services.clock)
-        rejection = replace(rejection, pause=pause)
     raise RejectedError.of(rejection)
 
 
