@@ -6,8 +6,9 @@ import pytest
 from redis.asyncio import Redis
 
 from bot.settings import Settings
+from bot.telegram.buttons import callback_data
 from testbed.fake_telegram import Chat, FakeTelegram, User
-from testbed.rounds import live_boards, start_round
+from testbed.rounds import live_boards, read_round, start_round
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot, wait_until_idle
 from tests.bot.telegram.guessing import choose, hold_messages, open_menu
@@ -167,3 +168,21 @@ async def test_guess_in_a_pause_is_told_that_it_did_not_count_even_after_the_pau
     reply = await group.wait_for("That guess didn't count. The game was paused when you sent it.")
     assert "Ben" in reply.text
     assert "/resume" not in reply.text
+
+
+async def test_press_in_a_timed_pause_is_told_when_the_pause_ends(
+    bot: Settings, group: Chat, ana: User, ben: User
+) -> None:
+    await start_round(bot, group, ana)
+    await group.send(ana, "/endgame")
+    over = await group.wait_for("The round was stopped")
+    await start_round(bot, group, ana)
+    guess = callback_data.encode(callback_data.SubmitGuess((await read_round(bot, group)).id))
+    await group.send(ana, "/pause 2h")
+    board = await group.wait_for("⏸")
+    presses = [
+        await group.press(ben, board, data=guess),
+        await group.press(ben, over, "▶ Next round"),
+    ]
+    for press in presses:
+        assert re.search(r"The pause ends in (2 h|1 h 59 min)\.$", await press.answer)

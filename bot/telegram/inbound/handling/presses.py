@@ -85,7 +85,8 @@ class PressHandler:
         except RejectedError as error:
             self._services.metrics.rejection_reasons.labels(error.rejection.reason).inc()
             renderer = Renderer(renderer.language, is_private=location.is_private)
-            return self._reject(location, renderer.render_rejection_toast(error.rejection))
+            text = renderer.render_rejection_toast(error.rejection, self._services.clock.now_ms())
+            return self._reject(location, text)
 
     def _reject(self, location: ChatLocation | None, text: str) -> Toast:
         if location is not None:

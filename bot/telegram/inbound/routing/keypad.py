@@ -160,7 +160,7 @@ class Keypad:
         if rejection.reason is Reason.WRONG_COUNT:
             text = renderer.render_short_draft_toast(rejection)
         else:
-            text = renderer.render_rejection_toast(rejection)
+            text = renderer.render_rejection_toast(rejection, self._services.clock.now_ms())
         return Toast(text, may_follow_missed_score=tap.state.has_missed_score)
 
     async def _remove_old_boards(self, taps: Iterable[Tap]) -> None:
