@@ -13,8 +13,8 @@ from benchmarks.crowd import offer
 from benchmarks.figure import Figure
 from benchmarks.latency import select_since, wait_for_replies
 
-_FLOODS: Final = {600: 100, 2_500: 30}
-"""Round trips in ms by guesses per second. Polling can fetch only 100 per round trip."""
+_FLOODS: Final = ((600, 100), (600, 30), (2_500, 10))
+"""Guesses per second, and the round trip in ms. Polling fetches at most 100 per round trip."""
 _FLOODERS: Final = 300
 _QUIET_RATE: Final = 10
 _DOWNTIME_S: Final = 10
@@ -23,8 +23,8 @@ _RECOVERED_S: Final = 1
 
 
 def measure(*, is_quick: bool) -> Iterator[Figure]:
-    floods = {100: 30} if is_quick else _FLOODS
-    for rate, round_trip_ms in floods.items():
+    floods = [(100, 30)] if is_quick else _FLOODS
+    for rate, round_trip_ms in floods:
         for bot in list_versions():
             print(f"\n{bot.name}, {rate:,} guesses/s, {round_trip_ms} ms round trip:", flush=True)
             yield from uvloop.run(_run(bot, rate, round_trip_ms, is_quick=is_quick))
@@ -43,7 +43,7 @@ async def _play(bot: RunningBot, rate: int, downtime_s: int) -> list[Figure]:
     flooders = cycle([bot.telegram.user("Flooder") for _ in range(_FLOODERS)])
     wrong = (await flooded.type_guess(next(flooders))).expected
     turns = cycle(quiet)
-    duration_s = 7 * downtime_s
+    duration_s = 5 * downtime_s
     began_s = time.monotonic()
     bot.kill()
     asyncio.get_running_loop().call_later(downtime_s, bot.restart)
@@ -54,10 +54,11 @@ async def _play(bot: RunningBot, rate: int, downtime_s: int) -> list[Figure]:
     guesses = select_since(began_s, (group.guesses for group in quiet))
     await bot.watch(wait_for_replies(guesses))
     last_slow_s = max(guess.sent_s for guess in guesses if guess.latency_s > _RECOVERED_S)
+    unit = "s" if last_slow_s < began_s + duration_s - _RECOVERED_S else "s or more"
     lost = len(guesses) - bot.count_stored_guesses_of("Owner")
     flood_share = bot.count_stored_guesses_of("Flooder") / (rate * duration_s + 1)
     return [
         Figure("quiet rooms: lost guesses", lost, ""),
-        Figure("quiet rooms: recovery after the restart", last_slow_s - began_s - downtime_s, "s"),
+        Figure("quiet rooms: recovery after the restart", last_slow_s - began_s - downtime_s, unit),
         Figure("flooding room: scored guesses", 100 * flood_share, "%"),
     ]
