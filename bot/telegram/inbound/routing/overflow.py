@@ -16,7 +16,7 @@ from engine.service.core.requests import Request, notify_of_flood
 
 
 class OverflowReporter:
-    """Reports updates that were dropped because a queue or Redis is full."""
+    """Reports updates that were dropped by a rate limit, or because a queue or Redis is full."""
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -28,6 +28,10 @@ class OverflowReporter:
             self._services.metrics.count_rejection(exceeded, len(envelopes))
             uncounted = (each.update for each in envelopes if not each.is_rejected)
             self._services.metrics.traffic.count_dropped(uncounted)
+        self.notify(envelopes)
+
+    def notify(self, envelopes: Sequence[Envelope]) -> None:
+        """Like ``report``, for dropped updates that have already been counted."""
         one_per_chat = {envelope.tg_chat_id: envelope for envelope in envelopes}
         for envelope in one_per_chat.values():
             self._services.background.spawn(self._notify_chat(envelope))
