@@ -16,8 +16,6 @@ from engine.store import pauses, rounds
 _MAX_CATCH_UP_MS: Final = 15_000
 """A backlog that doesn't shrink for this long is a flood, which must not keep every round open."""
 _SAVE_INTERVAL_MS: Final = 1_000
-_IDLE_SAVE_INTERVAL_MS: Final = 60_000
-"""Applies while no round or pause waits, to spare the disk. Daily puzzles can close that late."""
 
 
 class Watermark:
@@ -33,7 +31,6 @@ class Watermark:
         self._behind_since_ms: int | None = None
         self._smallest_backlog = math.inf
         self._recorded_ms = 0
-        self._checked_ms = 0
         self._saved_ms = 0
 
     async def start(self) -> None:
@@ -56,8 +53,8 @@ class Watermark:
             self._smallest_backlog = math.inf
         if self._behind_since_ms is not None and at_ms < self._behind_since_ms + _MAX_CATCH_UP_MS:
             return
-        if abs(at_ms - self._checked_ms) >= _SAVE_INTERVAL_MS:
-            self._checked_ms = at_ms
+        if abs(at_ms - self._saved_ms) >= _SAVE_INTERVAL_MS:
+            self._saved_ms = at_ms
             self._services.background.spawn(self._save(at_ms))
 
     def record_backlog(self, pending: int) -> None:
@@ -67,14 +64,12 @@ class Watermark:
             self._behind_since_ms = self._recorded_ms
 
     async def _save(self, at_ms: int) -> None:
-        if abs(at_ms - self._saved_ms) >= _IDLE_SAVE_INTERVAL_MS or await self._is_awaited(at_ms):
-            await write_even_if_full(self._services.redis, "SET", redis_keys.WATERMARK, at_ms)
-            self._saved_ms = at_ms
-
-    async def _is_awaited(self, at_ms: int) -> bool:
+        """Save the watermark if a round or pause waits for it. An idle bot then spares the disk."""
         async with self._services.database.reading() as sql:
             due = await rounds.find_due(sql, at_ms, limit=1)
-            return bool(due or await pauses.find_due(sql, at_ms, limit=1))
+            if not due and not await pauses.find_due(sql, at_ms, limit=1):
+                return
+        await write_even_if_full(self._services.redis, "SET", redis_keys.WATERMARK, at_ms)
 
 
 async def read_watermark_ms(services: Services) -> int:

@@ -31,6 +31,8 @@ IS_ON_BOARD: Final = "is_on_board"
 """Custom field added to a callback query if the pressed button is on a board message."""
 LAST_LOSS: Final = "last_loss"
 """Custom field of a callback query: the ID of a lost update that may have edited its draft."""
+IS_MUTED: Final = "is_muted"
+"""Custom field of a callback query that overrides what the database says about its sender."""
 REPEATS: Final = "repeats"
 """Custom field of a waiting callback query: the ID of the press whose guess it sends again."""
 
@@ -122,20 +124,10 @@ class Envelope:
         return command is not None and command.changes_round
 
     @property
-    def may_change_mute(self) -> bool:
-        """Whether this changes the status of a member who is or was restricted."""
-        return any(side["status"] == "restricted" for side in self._statuses)
-
-    @property
-    def only_changes_rights(self) -> bool:
-        """Whether this changes the status of a member who neither joins nor leaves."""
-        return bool(self._statuses) and all(map(_is_in_chat, self._statuses))
-
-    @property
-    def _statuses(self) -> list[Json]:
-        if "chat_member" not in self.update:
-            return []
-        return [self.content["old_chat_member"], self.content["new_chat_member"]]
+    def adds_bot(self) -> bool:
+        """Whether the bot was no member of the chat before this update."""
+        change = self.update.get("my_chat_member")
+        return change is not None and change["old_chat_member"]["status"] in {"left", "kicked"}
 
     @property
     def action(self) -> callback_data.Action | None:
@@ -177,10 +169,6 @@ class Envelope:
         """Return a copy that tells the handler why this guess was rejected."""
         fields = _REJECTION_FORMAT.dump_python(rejection, mode="json", exclude_defaults=True)
         return self.add_field(_REJECTION, fields)
-
-
-def _is_in_chat(member: Json) -> bool:
-    return member["status"] not in {"left", "kicked"} and member.get("is_member", True)
 
 
 def read_rejection(message: Json) -> Rejection | None:

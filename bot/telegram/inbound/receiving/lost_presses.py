@@ -70,9 +70,13 @@ class LostPresses:
         await write_even_if_full(redis, "SET", redis_keys.LAST_UPDATE, last_update_id)
 
     async def _load(self) -> None:
-        last_id, loss = await self._services.redis.mget(
-            redis_keys.LAST_UPDATE, redis_keys.LAST_LOSS
-        )
-        self._last_update_id = max(self._last_update_id, int(last_id or 0))
-        if loss is not None:
-            self._losses[_ANYBODY] = max(self._losses.get(_ANYBODY, 0), int(loss))
+        saved = await self._services.redis.mget(redis_keys.LAST_UPDATE, redis_keys.LAST_LOSS)
+        last_update_id, loss = map(_parse_id, saved)
+        self._last_update_id = max(self._last_update_id, last_update_id)
+        if loss > self._losses.get(_ANYBODY, 0):
+            self._losses[_ANYBODY] = loss
+
+
+def _parse_id(saved: bytes | None) -> int:
+    """Return 0 for a missing or damaged value, which must not stop polling."""
+    return int(saved) if saved and saved.isdigit() else 0

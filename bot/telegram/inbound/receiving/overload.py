@@ -43,6 +43,7 @@ class OverloadDetector:
 
     @property
     def is_overloaded(self) -> bool:
+        """Whether excess updates of the latest poll should be shed."""
         return self._polled_ms < self._overload_ends_ms
 
     def record_poll(self, now_ms: int, *, updates: int, is_full: bool) -> None:

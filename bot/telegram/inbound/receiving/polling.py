@@ -2,6 +2,8 @@
 
 import asyncio
 import time
+from collections.abc import Callable
+from functools import partial
 from typing import Final, NamedTuple
 
 import structlog
@@ -86,9 +88,11 @@ class Poller:
         self._size = PollSize()
         self._lost_presses = LostPresses(services)
         self._background = services.background
-        self._is_measuring = False
+        self._is_asking = False
         self._offset: int | None = None
         self._requested_offset: int | None = None
+        self._oldest_pending_id: int | None = None
+        """No update that Telegram still holds has a lower ID."""
         self._attempt_started_ms: int | None = None
         self._previous = _Progress(at_ms=0, is_caught_up=False)
         self.last_poll_ms: int | None = None
@@ -153,9 +157,8 @@ class Poller:
         limit -= len(updates) - len(allowed)  # a full poll must still count as full
         admitted = self._shedder.shed(allowed, now_ms, limit)
         full_polls = self._shedder.detector.full_polls
-        if full_polls and full_polls % _POLLS_PER_MEASUREMENT == 0 and not self._is_measuring:
-            self._is_measuring = True
-            self._background.spawn(self._measure_backlog())
+        if full_polls and full_polls % _POLLS_PER_MEASUREMENT == 0:
+            self._ask_for_backlog(self._record_backlog)
         if not await self._store(admitted, updates):
             await self._postpone(stop)
         elif self._watermark is not None and not stop.is_set():
@@ -164,18 +167,31 @@ class Poller:
             self._watermark.record(routed.at_ms, is_caught_up=routed.is_caught_up)
             self._previous = progress
 
-    async def _measure_backlog(self) -> None:
-        """Ask Telegram how many updates it holds. Without a response, a backlog is a flood."""
-        try:
-            info = await self._bot.get_webhook_info()
-        except TelegramError as error:
-            log_outage("backlog_unknown", error=summarize_error(error))
-            return
-        finally:
-            self._is_measuring = False
-        self._shedder.detector.record_backlog(info.pending_update_count)
+    def _ask_for_backlog(self, record: Callable[[int], None]) -> None:
+        """Ask Telegram in the background how many updates it holds, unless a request is running."""
+
+        async def ask() -> None:
+            try:
+                info = await self._bot.get_webhook_info()
+            except TelegramError as error:
+                log_outage("backlog_unknown", error=summarize_error(error))
+            else:
+                record(info.pending_update_count)
+            finally:
+                self._is_asking = False
+
+        if not self._is_asking:
+            self._is_asking = True
+            self._background.spawn(ask())
+
+    def _record_backlog(self, pending: int) -> None:
+        self._shedder.detector.record_backlog(pending)
         if self._watermark is not None:
-            self._watermark.record_backlog(info.pending_update_count)
+            self._watermark.record_backlog(pending)
+
+    def _date_backlog(self, oldest_id: int, pending: int) -> None:
+        """Update IDs are consecutive, so the count shows which updates have been sent by now."""
+        self._inbox.record_pending(range(oldest_id, oldest_id + pending), self._clock.now_ms())
 
     async def _is_ready(self, stop: asyncio.Event) -> bool:
         """Return whether updates can be stored. If not, let another process try, and wait."""
@@ -195,6 +211,8 @@ class Poller:
     async def _postpone(self, stop: asyncio.Event) -> None:
         """Wait briefly before the next poll, without failing the polling health check."""
         self.last_poll_ms = _now_ms()
+        if self._oldest_pending_id is not None:
+            self._ask_for_backlog(partial(self._date_backlog, self._oldest_pending_id))
         await is_set_within(stop, _POSTPONE_S)
 
     async def _fetch(self, limit: int, stop: asyncio.Event) -> list[Json]:
@@ -216,7 +234,10 @@ class Poller:
         self._election.record_poll()
         if updates is None:
             return []
-        if not updates:
+        if updates:
+            self._oldest_pending_id = updates[0]["update_id"]
+        else:
+            self._oldest_pending_id = self._offset or self._oldest_pending_id
             self._offset = None  # Telegram resets update IDs after a week without updates
         return updates
 

@@ -128,8 +128,8 @@ class Guesses:
             if text := batch.texts.get(envelope):
                 verdicts[envelope] = validation.check_text(context, text, clock)
             elif (tap := batch.taps[envelope]).guess is not None:
-                sender = context._replace(request=tap.credit(context.request))
-                verdict = validation.check_emoji_ids(sender, tap.edit.round_id, tap.guess, clock)
+                amended = tap.amend(context)
+                verdict = validation.check_emoji_ids(amended, tap.edit.round_id, tap.guess, clock)
                 verdicts[envelope] = verdict
         return verdicts
 

@@ -13,12 +13,18 @@ from bot.telegram.client.languages import choose_language
 from bot.telegram.client.telegram_client import TelegramClient
 from bot.telegram.client.toasts import Toast
 from bot.telegram.inbound.parsing import senders
-from bot.telegram.inbound.parsing.envelopes import IS_ON_BOARD, LAST_LOSS, REPEATS, Envelope
+from bot.telegram.inbound.parsing.envelopes import (
+    IS_MUTED,
+    IS_ON_BOARD,
+    LAST_LOSS,
+    REPEATS,
+    Envelope,
+)
 from bot.telegram.inbound.routing.drafts import DraftEdit, Drafts, Edit, PressState
 from bot.telegram.outbound import deletions
 from bot.texts.render import Renderer
 from engine.game.messages import Reason, Rejection
-from engine.game.model import ChatLocation, Round
+from engine.game.model import Ban, ChatLocation, Round
 from engine.game.request_id import Press
 from engine.ids import RoundId
 from engine.service.admin.languages import read_chosen_languages
@@ -54,16 +60,29 @@ class Tap(NamedTuple):
         first_press_id: str | None = self.envelope.content.get(REPEATS)
         return first_press_id or self.state.first_press_id
 
-    def credit(self, request: Request) -> Request:
-        """Give a repeated guess the request ID of its first press, so that it counts only once."""
-        if self.first_press_id is None:
-            return request
-        first = Press(self.envelope.tg_sender_id, self.first_press_id)
-        return replace(request, request_id=first.request_id, repeated_by=request.request_id)
+    def amend(self, context: GuessContext) -> GuessContext:
+        """Add what only the update and its draft know to the context of the guess.
+
+        A repeated guess gets the request ID of its first press, so that it counts only once.
+        """
+        request = context.request
+        if self.first_press_id is not None:
+            first = Press(self.envelope.tg_sender_id, self.first_press_id)
+            request = replace(request, request_id=first.request_id, repeated_by=request.request_id)
+        bans = set(context.bans) - {Ban.MUTED}
+        if self._is_muted:
+            bans.add(Ban.MUTED)
+        return context._replace(request=request, bans=bans)
 
     def build_waiting(self) -> Envelope:
-        """Return a copy of the update that holds its guess, because the draft may change."""
-        return self.envelope.add_field(WAITS, self.guess).add_field(REPEATS, self.first_press_id)
+        """Return a copy of the update that keeps what later updates could change."""
+        waiting = self.envelope.add_field(WAITS, self.guess)
+        waiting = waiting.add_field(REPEATS, self.first_press_id)
+        return waiting.add_field(IS_MUTED, self._is_muted)
+
+    @property
+    def _is_muted(self) -> bool:
+        return bool(self.envelope.content.get(IS_MUTED, Ban.MUTED in self.context.bans))
 
 
 class Keypad:
@@ -147,10 +166,10 @@ class Keypad:
 
     async def _was_accepted(self, tap: Tap) -> bool:
         """Return whether a rejected guess only repeats or redelivers an accepted one."""
-        request, room, *_ = tap.context
+        request, room, *_ = tap.amend(tap.context)
         if room is None or not (tap.state.is_duplicate or tap.first_press_id):
             return False
-        return await rejections.is_known(self._services, room.id, tap.credit(request).request_id)
+        return await rejections.is_known(self._services, room.id, request.request_id)
 
     def _explain(self, tap: Tap, rejection: Rejection) -> Toast:
         renderer = _build_renderer(tap)

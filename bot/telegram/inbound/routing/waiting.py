@@ -42,9 +42,12 @@ async def read_lines(services: Services, envelopes: Collection[Envelope]) -> dic
 
 
 async def read_line(services: Services, tg_chat_id: int) -> Line:
-    """Count the commands and the waiting guesses of a chat."""
+    """Count the commands and the waiting guesses of a chat. In a long line, all are commands."""
+    queued = await updates.read_ordered_updates(services, tg_chat_id)
+    if len(queued) >= updates.MAX_WAITING:
+        return Line(commands=await updates.count_ordered_updates(services, tg_chat_id))
     line = Line()
-    for update in await updates.read_ordered_updates(services, tg_chat_id):
+    for update in queued:
         envelope = read_envelope(update)
         if envelope.is_for_intake:
             line.guesses += 1
@@ -64,10 +67,10 @@ def select_waiting(
     waiting = set()
     for envelope in envelopes:
         line = lines.get(envelope.tg_chat_id)
-        if line is None or line.commands + line.guesses >= updates.MAX_WAITING:
+        if line is None:
             continue
         if envelope in verdicts:
-            if _must_wait(contexts[envelope], verdicts[envelope], line):
+            if _must_wait(envelope, contexts[envelope], verdicts[envelope], line):
                 waiting.add(envelope)
                 line.guesses += 1
         elif envelope in urgent or (envelope.is_private and not envelope.is_for_intake):
@@ -75,12 +78,16 @@ def select_waiting(
     return waiting
 
 
-def _must_wait(context: GuessContext, verdict: Verdict, line: Line) -> bool:
+def _must_wait(envelope: Envelope, context: GuessContext, verdict: Verdict, line: Line) -> bool:
+    length = line.commands + line.guesses
+    if isinstance(verdict, ValidGuess) and verdict.may_decide and length:
+        return True  # however long the line, or a flood would let a copy of the code overtake
+    is_late = updates.SENT in envelope.content
+    if length >= (updates.MAX_WAITING_LATE if is_late else updates.MAX_WAITING):
+        return False
     if _is_unreachable(context):
         return verdict is not None
-    if isinstance(verdict, ValidGuess):
-        return verdict.may_decide and bool(line.commands or line.guesses)
-    return bool(line.commands)
+    return bool(line.commands) and not isinstance(verdict, ValidGuess)
 
 
 def _is_unreachable(context: GuessContext) -> bool:

@@ -6,6 +6,7 @@ import pytest
 
 from bot.telegram.client.api import Json, open_bot
 from bot.telegram.inbound.receiving.shedding import Shedder
+from engine import redis_keys
 from testbed.fake_telegram import Chat, User
 from testbed.room import Room, score_all
 from testbed.waiting import wait_until
@@ -72,5 +73,14 @@ async def test_draft_from_before_a_downtime_goes_on_only_if_no_update_was_lost(
 
 async def test_short_draft_is_kept_without_a_loss(playing: Room, group: Chat, ben: User) -> None:
     await tap_keys(playing, group, ben, [0, 1, 2, "g", 3, "g"])
+    await poll_in_new_process(playing, group)
+    assert await playing.is_over()
+
+
+async def test_damaged_position_does_not_stop_polling(
+    playing: Room, group: Chat, ben: User
+) -> None:
+    await playing.services.redis.set(redis_keys.LAST_UPDATE, "oops")
+    await build_tapped_guess(playing, group, ben)
     await poll_in_new_process(playing, group)
     assert await playing.is_over()

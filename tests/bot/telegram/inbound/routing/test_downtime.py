@@ -1,27 +1,29 @@
 """Updates that waited at Telegram act as of when they were sent. See also tests/system/restart."""
 
+from itertools import batched
+
 import pytest
 
-from bot.telegram.client.api import Json
+from bot.telegram.client.api import Json, open_bot
 from bot.telegram.inbound.parsing.sanitizer import ALLOWED_UPDATES, sanitize_update
 from bot.telegram.inbound.routing.inbox import Inbox
 from engine import redis_keys
 from engine.game.days import HOUR_MS
 from engine.game.messages import DailyFinished, RoundOver
-from engine.game.model import Account, Ban
+from engine.game.model import Account
+from engine.service.admin.bans import record_mute
 from engine.service.admin.pause import end_due_pauses
 from engine.service.core.context import Services
-from engine.service.core.directory import read_room_at
 from engine.service.core.watermark import Watermark
 from engine.service.daily.rounds import close_past_dailies
 from engine.service.operators.actions import set_room_limits
 from engine.service.play import intake
 from engine.service.play.rounds import end_due_rounds
-from engine.store import bans
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.fake_telegram.chats import Status
 from testbed.room import OLGA, Room, score_all
-from tests.bot.running import InboxWithWorker
+from testbed.waiting import wait_until
+from tests.bot.running import InboxWithWorker, build_poller, make_settings
 from tests.bot.telegram.inbound.entry import (
     build_press,
     build_tapped_guess,
@@ -30,6 +32,7 @@ from tests.bot.telegram.inbound.entry import (
     is_paused,
 )
 from tests.support.services import PassTime
+from tests.support.tasks import running
 
 
 def build_message(chat: Chat, user: User, text: str, *, after_s: int = 0) -> Json:
@@ -125,16 +128,23 @@ async def test_server_clock_that_is_ahead_does_not_shorten_a_pause(
     assert await is_paused(playing)
 
 
+@pytest.mark.parametrize("commands", [[], ["/me"], ["/today"]])
 async def test_daily_guess_counts_by_its_date(
-    inbox: Inbox, services: Services, telegram: FakeTelegram, ben: User, pass_time: PassTime
+    inbox: Inbox,
+    services: Services,
+    telegram: FakeTelegram,
+    ben: User,
+    pass_time: PassTime,
+    *,
+    commands: list[str],
 ) -> None:
     room = Room(services, ben.id, is_private=True)
     await room.post("/today", Account(ben.id, "Ben"))
-    code = build_message(telegram.private(ben), ben, await room.secret())
-    await Watermark(services).start()
+    texts = [*commands, await room.secret()]
+    updates = [build_message(telegram.private(ben), ben, text) for text in texts]
     pass_time(20 * HOUR_MS)
-    await close_past_dailies(services)
-    await deliver(inbox, services, [code])
+    assert await close_past_dailies(services)
+    await deliver(inbox, services, updates)
     assert [each.is_solved for each in await room.messages(DailyFinished)] == [True]
 
 
@@ -160,19 +170,73 @@ async def test_tapped_code_wins_after_a_mute_was_lifted(
     assert await list_winners(playing) == ["Ben"]
 
 
-async def test_member_who_joins_and_is_muted_and_banned_stays_departed(
+async def test_mute_does_not_overtake_a_tapped_code_that_waits_for_a_command(
     inbox: Inbox, playing: Room, group: Chat, ben: User
 ) -> None:
     services = playing.services
-    await playing.post(await playing.wrong(), Account(ben.id, "Ben"))
-    await score_all(services)
-    await group.set_status(ben, "left")
-    statuses: list[Status] = ["member", "restricted", "kicked"]
-    await deliver(inbox, services, [await build_status(group, ben, each) for each in statuses])
-    room = await read_room_at(services, playing.location)
-    assert room is not None
-    async with services.database.reading() as sql:
-        assert set(await bans.find(sql, room.chat_id, ben.id)) == {Ban.DEPARTED}
+    command = build_message(group, group.owner, "/settings")
+    await inbox.store_poll([command, *await build_tapped_guess(playing, group, ben)])
+    await record_mute(services, group.id, ben.id, ends_ms=None)
+    await deliver(inbox, services, [])
+    assert (await playing.round()).winner_id is not None
+
+
+async def test_copy_of_the_code_does_not_overtake_a_full_line(
+    inbox: Inbox, playing: Room, group: Chat, ana: User, ben: User
+) -> None:
+    code = await playing.secret()
+    updates = [build_message(group, ana, "/settings"), build_message(group, ben, code)]
+    updates += build_updates(group, ana, "/g nonsense", 500)
+    await inbox.store([*updates, build_message(group, ana, code)])
+    assert await score_all(playing.services) == 0
+    await deliver(inbox, playing.services, [])
+    assert await list_winners(playing) == ["Ben"]
+
+
+async def test_press_is_dated_while_an_outage_keeps_the_bot_from_polling(
+    playing: Room, group: Chat, ben: User, pass_time: PassTime, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    telegram = group.telegram
+    async with open_bot(make_settings(telegram)) as bot:
+        await bot.initialize()
+        poller = build_poller(playing.services, bot)
+        inbox = poller._inbox
+        async with running(poller.run):
+            await wait_until(lambda: telegram.updates.is_polled, "the bot polls")
+            with monkeypatch.context() as outage:
+                outage.setattr(inbox, "_is_outage", lambda: True)
+                await group.send(ben, "Hello")
+                await wait_until(lambda: poller._offset, "the last poll has returned")
+                *_, guess = await build_tapped_guess(playing, group, ben)
+                await wait_until(lambda: guess["update_id"] in inbox._first_seen_ms, "it is dated")
+                pass_time(11 * 60_000)
+            await wait_until(playing.services.guesses.count_jobs, "the guess is accepted")
+        await playing.services.background.cancel()
+    await score_all(playing.services)
+    assert await list_winners(playing) == ["Ben"]
+
+
+async def test_code_waits_for_endgame_in_the_poll_that_promotes_the_bot(
+    inbox: Inbox, playing: Room, group: Chat, ben: User
+) -> None:
+    updates = [build_message(group, group.owner, "/endgame")]
+    updates.append(build_message(group, ben, await playing.secret()))
+    updates.append(await build_status(group, group.telegram.bot, "administrator"))
+    await deliver(inbox, playing.services, updates)
+    assert await list_winners(playing) == [None]
+
+
+async def test_backlog_behind_a_resume_loses_no_guess(
+    inbox: Inbox, playing: Room, group: Chat, ben: User, pass_time: PassTime
+) -> None:
+    await playing.post("/pause")
+    updates = [build_message(group, group.owner, "/resume")]
+    updates += build_updates(group, ben, await playing.wrong(), 700)
+    pass_time(60_000)
+    for poll in batched(updates, 100, strict=False):
+        await inbox.store_poll(poll)
+    await deliver(inbox, playing.services, [])
+    assert (await playing.round()).guess_count == 700
 
 
 async def test_second_press_counts_if_the_first_came_during_a_pause(

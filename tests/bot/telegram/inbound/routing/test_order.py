@@ -224,14 +224,10 @@ async def read_saved_watermark(services: Services) -> int:
     return int(await services.redis.get(redis_keys.WATERMARK) or 0)
 
 
-async def test_watermark_is_saved_once_a_minute_while_nothing_waits_for_it(playing: Room) -> None:
+async def test_watermark_is_not_saved_while_no_round_waits_for_it(playing: Room) -> None:
     services = playing.services
-    watermark = Watermark(services)
-    saved = []
-    for at_ms in (100_000, 159_000, 160_000):
-        watermark.record(at_ms, is_caught_up=True)
-        saved.append(await read_saved_watermark(services))
-    assert saved == [100_000, 100_000, 160_000]
+    Watermark(services).record(services.clock.now_ms(), is_caught_up=True)
+    assert await read_saved_watermark(services) == 0
 
 
 async def test_round_expires_while_webhook_updates_arrive_but_their_status_is_unavailable(
