@@ -1,7 +1,8 @@
-"""Copies all data from SQLite to PostgreSQL in a single transaction."""
+"""Copies all data from a SQLite file into PostgreSQL or another SQLite file, in one transaction."""
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
+from pathlib import Path
 from typing import Any, Final
 
 import sqlalchemy as sa
@@ -11,52 +12,100 @@ from engine.store.database import Database
 from engine.store.statements import Connection, NewRows, insert_together
 from engine.store.tables import metadata
 from migrations.run import apply_migrations, lock_migrations, open_transaction
+from migrations.snapshot import Report, copy_file
 
 _BATCH_SIZE: Final = 2_000
 
 
-class Target:
+class PostgresTarget:
     """A transaction on the destination PostgreSQL database that holds the migration lock."""
 
-    def __init__(self, database: Database, sql: AsyncConnection) -> None:
+    def __init__(self, source: Database, database: Database, sql: AsyncConnection) -> None:
+        self._source = source
         self._database = database
         self._sql = sql
 
     async def has_rows(self) -> bool:
         """Return whether any application table has rows. The schema may be old or missing."""
-        names = await self._sql.run_sync(lambda sql: sa.inspect(sql).get_table_names())
-        for name in metadata.tables.keys() & names:
-            if await self._sql.scalar(sa.select(sa.exists().select_from(sa.table(name)))):
-                return True
-        return False
+        return await _has_rows(self._sql)
 
-    async def migrate(self) -> None:
+    async def prepare(self) -> None:
+        """Create the tables."""
         await apply_migrations(self._database, self._sql)
 
-    async def copy_rows(self, source: Database, report: Callable[[int], None]) -> None:
-        """Copy all tables in batches, and call ``report`` with the size of each batch."""
-        async with source.reading() as sqlite:
+    async def copy_rows(self, report: Report) -> dict[str, int]:
+        """Copy all tables in batches, and return the resulting row counts."""
+        copied = 0
+        async with self._source.reading() as sqlite:
+            total = sum((await count_rows(sqlite)).values())
             for table in metadata.sorted_tables:
                 rows = await sqlite.execute(sa.select(table))
                 for batch in rows.partitions(_BATCH_SIZE):
                     cleaned = [_clean_row(table, row) for row in batch]
                     await insert_together(self._sql, NewRows(table, cleaned))
-                    report(len(batch))
+                    copied += len(batch)
+                    report(copied, total)
                 # Without statistics, PostgreSQL may scan a whole table to check a foreign key.
                 await self._sql.exec_driver_sql(f"ANALYZE {table.name}")
-
-    async def count_rows(self) -> dict[str, int]:
         return await count_rows(self._sql)
+
+    async def commit(self) -> None:
+        await self._sql.commit()
+
+
+class SqliteTarget:
+    """The destination SQLite file, which is not touched before ``commit``."""
+
+    def __init__(self, source: Database, database: Database) -> None:
+        self._source = source
+        self._database = database
+        self._file = Path(database.name)
+
+    async def has_rows(self) -> bool:
+        """Return whether the file holds data. A corrupt file counts, as some may be recoverable."""
+        if self._database.is_missing:
+            return False
+        try:
+            async with open_transaction(self._database) as sql:
+                return await _has_rows(sql)
+        except sa.exc.DatabaseError:
+            return True
+
+    async def prepare(self) -> None:
+        """Create the file's directory."""
+        self._file.parent.mkdir(parents=True, exist_ok=True)
+
+    async def copy_rows(self, _report: Report) -> dict[str, int]:
+        """Return the row counts of the source, because ``commit`` copies it page by page."""
+        async with self._source.reading() as sql:
+            return await count_rows(sql)
+
+    async def commit(self) -> None:
+        copy_file(Path(self._source.name), self._file)
+
+
+type Target = PostgresTarget | SqliteTarget
 
 
 @asynccontextmanager
-async def open_target(database: Database) -> AsyncIterator[Target]:
-    """Open a transaction on the destination database. Commit on exit, or roll back on error."""
+async def open_target(source: Database, database: Database) -> AsyncIterator[Target]:
+    """Start a copy of ``source`` into ``database``. An error before ``commit`` rolls it back."""
+    if not database.is_postgresql:
+        yield SqliteTarget(source, database)
+        return
     async with open_transaction(database) as sql:
         await lock_migrations(sql)
         # The caller restores Redis while this transaction is open, which may take minutes.
         await sql.exec_driver_sql("SET LOCAL idle_in_transaction_session_timeout = '1h'")
-        yield Target(database, sql)
+        yield PostgresTarget(source, database, sql)
+
+
+async def _has_rows(sql: AsyncConnection) -> bool:
+    names = await sql.run_sync(lambda connection: sa.inspect(connection).get_table_names())
+    for name in metadata.tables.keys() & names:
+        if await sql.scalar(sa.select(sa.exists().select_from(sa.table(name)))):
+            return True
+    return False
 
 
 async def count_rows(sql: Connection) -> dict[str, int]:

@@ -1,19 +1,21 @@
-"""The backup format: a zip archive with a manifest, the SQLite database and a Redis key dump."""
+"""The backup format: a zip archive with a manifest, the SQLite database and a Redis key dump.
+
+The data of PostgreSQL is stored as a SQLite file too, so any backup restores into any setup.
+"""
 
 import asyncio
 import json
 import os
 import re
-import sqlite3
+import shutil
 import zlib
-from contextlib import closing
 from dataclasses import dataclass
 from importlib.metadata import version
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any, Final
 from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile
 
+from bot.cli.progress import read_with_progress, show_progress
 from bot.errors import ProgramError
 from bot.runtime import redis_dump, valkey
 from bot.runtime.startup import SQLITE_FILE
@@ -22,7 +24,7 @@ from engine.lanes.clients import connect
 from engine.store.sqlite import find_corruption
 
 _MANIFEST: Final = "manifest.json"
-_KEYS: Final = "redis.jsonl"
+KEYS: Final = "redis.jsonl"
 _SNAPSHOT: Final = "valkey.rdb"
 """Backups of versions 0.2 to 0.5 hold this file instead of the manifest and the key dump."""
 _READ_ERRORS: Final = (
@@ -32,6 +34,7 @@ _READ_ERRORS: Final = (
     EOFError,
     KeyError,
     RuntimeError,
+    TypeError,
     ValueError,
 )
 
@@ -55,64 +58,28 @@ class Unpacked:
     job_count: int
     checksum: str
 
+    @property
+    def database_url(self) -> str:
+        return f"sqlite:///{self.database}"
 
-def pack(settings: Settings, redis_url: str, folder: Path, *, is_running: bool) -> Path:
-    """Back up the embedded Valkey and SQLite into an empty directory and return the archive path.
 
-    Raises:
-        ProgramError: If the database is corrupt.
-    """
-    original = settings.data_dir / SQLITE_FILE
-    corruption = find_corruption(original)
-    if corruption is not None:
-        raise ProgramError(
-            f"backup failed: {original} is damaged ({corruption}); keep your existing backups and "
-            "restore the latest one"
-        )
-    # Save the queue first. Scoring moves guesses from the queue to the database, so the opposite
-    # order could miss a guess in both copies.
-    job_count = _save_keys(settings, redis_url, folder)
-    with closing(sqlite3.connect(original)) as source:  # noqa: SIM117 - clearer when nested
-        with closing(sqlite3.connect(folder / SQLITE_FILE)) as copy:
-            source.backup(copy)
-    manifest = {"version": version("codemojex"), "was_running": is_running, "jobs": job_count}
+def pack(folder: Path, *, was_running: bool) -> Path:
+    """Compress the key dump and the SQLite file in ``folder``, and return the archive path."""
+    manifest = {"version": version("codemojex"), "was_running": was_running}
     file = folder / "backup.zip"
     with file.open("wb") as output:
-        with ZipFile(output, "w", ZIP_DEFLATED) as archive:
+        # The default compression level takes over twice as long, to save about a tenth.
+        with ZipFile(output, "w", ZIP_DEFLATED, compresslevel=1) as archive:
             archive.writestr(_MANIFEST, json.dumps(manifest))
-            archive.write(folder / _KEYS, _KEYS)
-            archive.write(folder / SQLITE_FILE, SQLITE_FILE)
+            archive.write(folder / KEYS, KEYS)
+            with (
+                read_with_progress("Compressing", folder / SQLITE_FILE) as database,
+                archive.open(SQLITE_FILE, "w", force_zip64=True) as member,
+            ):
+                shutil.copyfileobj(database, member)
         output.flush()
         os.fsync(output.fileno())
     return file
-
-
-def _save_keys(settings: Settings, redis_url: str, folder: Path) -> int:
-    """Dump the Redis keys into ``folder`` and return the number of queued guesses and updates.
-
-    The live data keeps changing, so for consistency we load a snapshot into a temporary server and
-    dump that instead.
-    """
-    home = settings.data_dir
-    try:
-        with valkey.save_snapshot(home, redis_url).open("rb") as snapshot:
-            valkey.place_snapshot(folder, snapshot)
-    finally:
-        # Delete the snapshot, because /deleteme cannot remove personal data from it.
-        (home / valkey.SNAPSHOT).unlink(missing_ok=True)
-    binary = settings.valkey_server or valkey.choose_server(home)
-    with valkey.EmbeddedValkey(folder, binary=binary) as server:
-        return _dump_keys(server.url, folder)
-
-
-def _dump_keys(redis_url: str, folder: Path) -> int:
-    redis_dump.save_keys(redis_url, folder / _KEYS)
-    return asyncio.run(_count_jobs(redis_url))
-
-
-async def _count_jobs(redis_url: str) -> int:
-    async with connect(redis_url) as redis:
-        return await redis_dump.count_jobs(redis)
 
 
 def unpack(settings: Settings, file: Path, folder: Path) -> Unpacked:
@@ -123,14 +90,15 @@ def unpack(settings: Settings, file: Path, folder: Path) -> Unpacked:
             disk is full.
     """
     try:
-        with ZipFile(file) as archive:
+        with read_with_progress("Extracting", file) as data, ZipFile(data) as archive:
             unpacked = _extract(settings, archive, folder)
     except _READ_ERRORS as error:
         raise ProgramError(
             f"cannot restore {file} ({error}); check that it is a complete backup, and that there "
             "is enough disk space to extract it"
         ) from None
-    corruption = find_corruption(unpacked.database)
+    with show_progress("Checking the database"):
+        corruption = find_corruption(unpacked.database)
     if corruption is not None:
         raise ProgramError(
             f"the database in {file} is damaged ({corruption}); restore an older backup"
@@ -140,49 +108,50 @@ def unpack(settings: Settings, file: Path, folder: Path) -> Unpacked:
 
 def _extract(settings: Settings, archive: ZipFile, folder: Path) -> Unpacked:
     if _SNAPSHOT in archive.namelist():
-        manifest = _convert_snapshot(settings, archive, folder)
+        _convert_snapshot(settings, archive, folder)
+        was_running = True  # only a running bot could write this format
     else:
-        manifest = _extract_keys(archive, folder)
+        was_running = _read_manifest(archive)["was_running"]
+        archive.extract(KEYS, folder)
     archive.extract(SQLITE_FILE, folder)
-    redis_dump.check_commands(folder / _KEYS)
     return Unpacked(
         database=folder / SQLITE_FILE,
-        keys=folder / _KEYS,
-        was_running=manifest["was_running"],
-        job_count=manifest["jobs"],
+        keys=folder / KEYS,
+        was_running=was_running,
+        job_count=redis_dump.check_commands(folder / KEYS),
         checksum="-".join(str(member.CRC) for member in archive.infolist()),
     )
 
 
-def _extract_keys(archive: ZipFile, folder: Path) -> dict[str, Any]:
-    """Extract the key dump into ``folder``, and return the manifest."""
+def _read_manifest(archive: ZipFile) -> dict[str, Any]:
     manifest: dict[str, Any] = json.loads(archive.read(_MANIFEST))
     if _parse_version(manifest["version"]) > _parse_version(version("codemojex")):
         raise ProgramError(
             f"{archive.filename} was created by Codemojex {manifest['version']}, which is newer "
             f"than this version ({version('codemojex')}); upgrade first"
         )
-    archive.extract(_KEYS, folder)
     return manifest
 
 
-def _convert_snapshot(settings: Settings, archive: ZipFile, folder: Path) -> dict[str, Any]:
-    """Dump the keys of the archive's snapshot into ``folder``, and return a manifest for them."""
+def _convert_snapshot(settings: Settings, archive: ZipFile, folder: Path) -> None:
+    """Dump the keys of the archive's snapshot into ``folder``."""
+
+    async def save_keys(redis_url: str) -> None:
+        async with connect(redis_url) as redis:
+            await redis_dump.save_keys(redis, folder / KEYS)
+
     # Load it as an RDB file, because Valkey would run any commands in an append-only file.
     options = {"appendonly": "no", "dbfilename": _SNAPSHOT, "sanitize-dump-payload": "yes"}
-    with TemporaryDirectory(dir=folder) as name:
-        scratch = Path(name)
-        archive.extract(_SNAPSHOT, scratch)
-        binary = settings.valkey_server or valkey.provide_server()
-        try:
-            with valkey.EmbeddedValkey(scratch, binary=binary, options=options) as server:
-                job_count = _dump_keys(server.url, folder)
-        except ProgramError as error:
-            raise ProgramError(
-                f"cannot load the snapshot in {archive.filename}; restore another backup, or set "
-                f"CODEMOJEX_VALKEY_SERVER to the server that wrote it. The cause: {error}"
-            ) from None
-    return {"was_running": True, "jobs": job_count}  # only a running bot could write this format
+    archive.extract(_SNAPSHOT, folder)
+    binary = settings.valkey_server or valkey.provide_server()
+    try:
+        with valkey.EmbeddedValkey(folder, binary=binary, options=options) as server:
+            asyncio.run(save_keys(server.url))
+    except ProgramError as error:
+        raise ProgramError(
+            f"cannot load the snapshot in {archive.filename}; restore another backup, or set "
+            f"CODEMOJEX_VALKEY_SERVER to the server that wrote it. The cause: {error}"
+        ) from None
 
 
 def _parse_version(text: str) -> list[int]:

@@ -12,7 +12,7 @@ import tempfile
 import time
 from collections.abc import Mapping
 from pathlib import Path
-from typing import IO, Final, NoReturn, Self
+from typing import Final, NoReturn, Self
 
 from redis import BusyLoadingError, Redis, RedisError
 from redis.backoff import NoBackoff
@@ -26,7 +26,6 @@ _LOCK_FILE: Final = Path(__file__).with_name("valkey.lock")
 VALKEY: Final = CondaPackage(
     name="valkey-server", program="valkey-server", versions="9.*", lock=_LOCK_FILE
 )
-SNAPSHOT: Final = "dump.rdb"
 
 _MIN_MAJOR_VERSION: Final = 7  # Redis 7 added Lua script flags
 _GUARD: Final = Path(__file__).with_name("valkey_guard.py")
@@ -243,35 +242,6 @@ def end_with_this_process(*command: str) -> list[str]:
     """
     method = "prctl" if sys.platform == "linux" else "stdin"
     return [sys.executable, "-I", "-S", str(_GUARD), method, str(os.getpid()), *command]
-
-
-def save_snapshot(data_dir: Path, url: str) -> Path:
-    """Run BGSAVE, wait for it, and return the path of the RDB file.
-
-    Raises:
-        ProgramError: If the snapshot could not be written.
-    """
-    with Redis.from_url(url) as client:
-        snapshots = client.info("persistence")["rdb_saves"]
-        client.bgsave(schedule=True)
-        while True:
-            state = client.info("persistence")
-            if state["rdb_saves"] > snapshots and not state["rdb_bgsave_in_progress"]:
-                break
-            time.sleep(_POLL_S)
-    if state["rdb_last_bgsave_status"] != "ok":
-        raise ProgramError(f"the embedded Valkey can't write to {data_dir}; is the disk full?")
-    return data_dir / SNAPSHOT
-
-
-def place_snapshot(data_dir: Path, snapshot: IO[bytes]) -> None:
-    """Install an RDB snapshot as the AOF base file, so that a new server loads it at startup."""
-    folder = data_dir / valkey_files.FOLDER
-    folder.mkdir(parents=True)
-    with (folder / "appendonly.aof.1.base.rdb").open("wb") as base:
-        shutil.copyfileobj(snapshot, base)
-    manifest = "file appendonly.aof.1.base.rdb seq 1 type b\n"
-    (folder / "appendonly.aof.manifest").write_text(manifest)
 
 
 def make_data_dir(path: Path) -> None:

@@ -69,7 +69,7 @@ async def test_deployment_guide_works_from_installation_to_rollback(tmp_path: Pa
         )
         output, _ = await shell.communicate()
     assert shell.returncode == 0, output.decode()
-    assert f"Backup restored to {program}/.data/telegram" in output.decode()
+    assert "Backup restored" in output.decode()
     *_, database, _, _, ready = (tmp_path / "log").read_text().splitlines()
     assert database == (
         f"Database: {program}/.data/telegram/codemojex.sqlite. "

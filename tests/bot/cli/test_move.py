@@ -1,10 +1,11 @@
-"""Moving an installation from the embedded servers to PostgreSQL and Redis 7."""
+"""Moving an installation between the embedded servers and external ones."""
 
 import asyncio
 import json
 import shutil
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
+from itertools import cycle
 from pathlib import Path
 from subprocess import Popen
 from tempfile import TemporaryDirectory
@@ -13,6 +14,7 @@ from zipfile import ZipFile
 
 import pytest
 import sqlalchemy as sa
+from alembic.command import upgrade
 from pydantic import SecretStr
 from redis.asyncio import Redis
 
@@ -27,11 +29,16 @@ from engine import redis_keys
 from engine.game.messages import BoardUpdate
 from engine.lanes import State
 from engine.service.core.context import Outcome, Services
+from engine.service.workers.maintenance import Maintenance
+from engine.service.workers.scoring import score_guesses
+from engine.store.installation import Installation
 from engine.store.tables import chats, metadata
+from migrations.run import _config, open_transaction
 from testbed.fake_telegram import Chat, FakeTelegram
 from testbed.room import ANA, BEN, MIRA, Room, score_all, unsent
 from testbed.servers.cluster import Cluster
 from testbed.servers.postgres import PostgresServer
+from testbed.servers.sentinel import run_sentinels
 from testbed.servers.tools import provide_redis_7, require
 from testbed.waiting import wait_until
 from tests.bot.cli import program
@@ -39,7 +46,7 @@ from tests.bot.running import HOME, make_settings, open_home
 from tests.bot.telegram.inbound.entry import build_updates, open_inbox
 from tests.engine.service.daily.playing import play, private_chat
 from tests.engine.service.deleting import finish_deletions, press_delete
-from tests.support.services import claim, contents, dead_letter_all
+from tests.support.services import claim, contents, dead_letter_all, queue_updates
 
 pytestmark = [
     pytest.mark.slow,
@@ -227,8 +234,7 @@ async def test_bad_file_or_setting_is_rejected_before_anything_is_written(
     write_bad_files(backup)
     cases = [
         ("game.zip", {"TELEGRAM_TOKEN": "7:x"}, "is a backup of bot 4242"),
-        ("game.zip", {"REDIS_URL": ""}, "set both, or unset both"),
-        ("game.zip", {"DATABASE_URL": ""}, "set both, or unset both"),
+        ("missing.zip", {}, "check the path"),
         ("game.zip", {"CODEMOJEX_DATA_DIRECTORY": "data"}, "is not a setting"),
         ("cut.zip", {}, "check that it is a complete backup"),
         ("flipped.zip", {}, "check that it is a complete backup"),
@@ -238,7 +244,7 @@ async def test_bad_file_or_setting_is_rejected_before_anything_is_written(
         assert advice in (await codemojex(f"restore {file}", **changes)).error, file
     assert await redis.dbsize() == 0
     assert await list_tables(database_url) == []
-    assert not list(backup.parent.glob("*.restoring"))
+    assert not list(backup.parent.glob(".codemojex-*"))
 
 
 @pytest.mark.parametrize("option", [("appendonly", "no"), ("maxmemory-policy", "allkeys-lru")])
@@ -261,7 +267,7 @@ async def test_only_an_unfinished_restore_is_overwritten(
     await codemojex("migrate")
     await codemojex("rooms")  # creates Redis keys, but no game data
     assert (await codemojex("restore game.zip")).error == ""
-    assert "DATABASE_URL already contains game data" in (await codemojex("restore game.zip")).error
+    assert "point DATABASE_URL to an empty" in (await codemojex("restore game.zip")).error
     other_database = postgres.url(postgres.create_database())
     await redis.delete(redis_keys.INSTALLATION)  # a queued guess also counts as game data
     refused = await codemojex("restore game.zip", DATABASE_URL=other_database)
@@ -269,7 +275,7 @@ async def test_only_an_unfinished_restore_is_overwritten(
     assert await list_tables(other_database) == []
 
     await redis.set(redis_keys.RESTORE, "copying")  # the SQL rows are from another restore
-    assert "DATABASE_URL already contains game data" in (await codemojex("restore game.zip")).error
+    assert "point DATABASE_URL to an empty" in (await codemojex("restore game.zip")).error
     with TemporaryDirectory() as folder:
         checksum = archive.unpack(load_settings(), backup, Path(folder)).checksum
     await redis.set(redis_keys.RESTORE, checksum)  # killed right after the commit
@@ -296,7 +302,7 @@ async def test_interrupted_restore_blocks_startup_until_it_is_rerun(
             await restoring
     assert "has not finished" in (await codemojex("up")).error
     assert (await codemojex("restore game.zip")).error == ""
-    assert not list(backup.parent.glob("*.restoring"))
+    assert not list(backup.parent.glob(".codemojex-*"))
     async with open_services(load_settings(), redis_url, database_url) as services:
         assert await score_all(services) == 1
 
@@ -322,7 +328,7 @@ async def test_backup_fails_if_queues_are_in_an_external_redis(
     codemojex: Run, backup: Path
 ) -> None:
     shutil.rmtree(backup.parent / HOME / FOLDER)
-    assert "uses an external Redis" in (await codemojex("backup other.zip", **EMBEDDED)).error
+    assert "set REDIS_URL" in (await codemojex("backup other.zip", **EMBEDDED)).error
 
 
 async def test_startup_on_empty_external_servers_fails_if_embedded_data_exists(
@@ -336,3 +342,134 @@ async def test_startup_on_empty_external_servers_fails_if_embedded_data_exists(
         assert "`codemojex restore game.zip`" in done.error
     assert await redis.dbsize() == 0
     assert await list_tables(database_url) == []
+
+
+async def test_backup_of_each_setup_restores_into_the_next(
+    codemojex: Run, tmp_path: Path, redis_url: str, database_url: str, postgres: PostgresServer
+) -> None:
+    async with open_home(tmp_path / HOME) as services:
+        rooms = [Room(services, -1), Room(services, -2)]
+        await leave_work_in_each_state(*rooms)
+        await queue_updates(services, -1, 3)
+        rows = await read_rows(services)
+        guesses = [await read_guesses(services, room) for room in rooms]
+    async with AsyncExitStack() as stack:
+        cluster = stack.enter_context(Cluster(tmp_path / "cluster"))
+        sentinels = await stack.enter_async_context(run_sentinels(tmp_path / "sentinels"))
+        setups = [
+            (redis_url, database_url),
+            (cluster.url, f"sqlite:///{tmp_path}/own.sqlite"),
+            ("", postgres.url(postgres.create_database())),
+            (sentinels.url, ""),
+            ("", f"sqlite:///{tmp_path}/other.sqlite"),
+            ("", ""),
+        ]
+        setup = EMBEDDED
+        for number, urls in enumerate(setups):
+            assert (await codemojex(f"backup {number}.zip", **setup)).error == "", setup
+            shutil.rmtree(tmp_path / HOME, ignore_errors=True)
+            setup = dict(zip(EMBEDDED, urls, strict=True))
+            assert (await codemojex(f"restore {number}.zip", **setup)).error == "", setup
+    async with open_home(tmp_path / HOME) as services:
+        moved = await read_rows(services)
+        moved["history"] = {row for row in moved["history"] if row.action_type != "revoke"}
+        assert moved == rows
+        assert [await read_guesses(services, room) for room in rooms] == guesses
+        assert await services.updates.count_jobs() == 3
+
+
+async def test_backup_of_busy_external_servers_keeps_each_accepted_guess_once(
+    codemojex: Run, tmp_path: Path, redis: Redis, redis_url: str, database_url: str
+) -> None:
+    await redis.mset({f"codemojex:filler:{number}": 1 for number in range(20_000)})  # a slow SCAN
+    await redis.set("another program", "private")
+    async with open_services(
+        load_settings(), redis_url, database_url, is_migrating=True, roles="worker"
+    ) as services:
+        rooms = [Room(services, -number) for number in range(1, 31)]
+        for room in rooms:
+            await room.post("/newgame classic")
+            await room.post(await room.wrong(), message_id=1_000)
+        backup = asyncio.ensure_future(codemojex("backup game.zip"))
+        for message_id, room in enumerate(cycle(rooms), 1_001):
+            await room.post(await room.wrong(message_id), message_id=message_id)
+            jobs = await claim(services, 1, lease_ms=1_000)
+            await score_guesses(services, jobs)
+            await services.guesses.queues[0].complete(jobs)
+            if backup.done():
+                break
+    assert (await backup).error == ""
+    assert (await codemojex("restore game.zip", **EMBEDDED)).error == ""
+    async with open_home(tmp_path / HOME) as services:
+        assert not await services.redis.exists("another program")
+        assert await services.guesses.audit() == []
+        assert contents(await unsent(services)) == [BoardUpdate(is_new=True)] * len(rooms)
+
+        async def is_all_scored() -> bool:
+            await score_all(services)
+            return await services.guesses.count_jobs() == 0
+
+        await wait_until(is_all_scored, "the leases of the backup have ended")
+        assert await services.redis.keys("emq:{cm}:g:*:pending") == []
+        rows = await read_rows(services)
+    assert {f"-{number}:1000" for number in range(1, 31)} <= {
+        row.request_id for row in rows["guesses"]
+    }
+    assert sum(row.guess_count for row in rows["rounds"]) == len(rows["guesses"])
+
+
+async def test_restore_makes_a_queue_that_changed_during_the_backup_consistent(
+    codemojex: Run, tmp_path: Path
+) -> None:
+    async with open_home(tmp_path / HOME) as services:
+        scored, unlisted, paused = (Room(services, -number) for number in (1, 2, 3))
+        room_ids = []
+        for room in (scored, unlisted, paused):
+            await room.post("/newgame")
+            await room.post(await room.wrong())
+            room_ids.append((await room.round()).room_id)
+        await paused.post("/pause")
+        await Maintenance(services).restore_messages_and_limits()
+        # As if each of these keys had been copied at a different moment.
+        (job,) = await services.guesses.queues[0].inspector.browse(State.WAITING, room_ids[0])
+        await services.redis.hdel("emq:{cm}:jobs", job.id)
+        keys = ("ring", "served", "paused", f"g:{room_ids[1]}:pending")
+        await services.redis.delete(*(f"emq:{{cm}}:{key}" for key in keys))
+        await codemojex("backup game.zip", **EMBEDDED)
+    shutil.rmtree(tmp_path / HOME)
+    assert (await codemojex("restore game.zip", **EMBEDDED)).error == ""
+    async with open_home(tmp_path / HOME) as services:
+        scored = Room(services, -1)
+        await scored.post(await scored.wrong(1))
+        await score_all(services)
+        counts = [(await Room(services, -number).round()).guess_count for number in (1, 2, 3)]
+    assert counts == [1, 1, 0]
+
+
+async def test_backup_of_postgres_with_pending_migrations_is_restored(
+    codemojex: Run, tmp_path: Path, database_url: str
+) -> None:
+    async with connect_database(database_url) as database, open_transaction(database) as old:
+        await old.run_sync(lambda sql: upgrade(_config(sql), "0012"))
+        await old.exec_driver_sql("INSERT INTO installation VALUES (true, 'ours', 4242)")
+    assert (await codemojex("backup game.zip")).error == ""
+    assert (await codemojex("restore game.zip", **EMBEDDED)).error == ""
+    async with open_home(tmp_path / HOME) as services:
+        assert await read_installation(services.database) == Installation("ours", 4242)
+
+
+async def test_failed_backup_leaves_no_file(
+    codemojex: Run, backup: Path, redis: Redis, redis_url: str, database_url: str
+) -> None:
+    await codemojex("restore game.zip")
+    cases = [
+        ({"REDIS_URL": f"{redis_url}.missing"}, "cannot use Redis"),
+        ({"DATABASE_URL": f"{database_url}_missing"}, "correct DATABASE_URL"),
+        ({"REDIS_URL": f"{redis_url}?db=1"}, "prefix the command with `REDIS_URL=`"),
+        ({"TELEGRAM_TOKEN": "7:x"}, "belongs to bot 4242"),
+    ]
+    for changes, advice in cases:
+        assert advice in (await codemojex("backup new.zip", **changes)).error
+    await redis.set(redis_keys.RESTORE, "copying")
+    assert "has not finished" in (await codemojex("backup new.zip")).error
+    assert [*backup.parent.glob("new.zip"), *backup.parent.glob(".codemojex-*")] == []
