@@ -200,7 +200,8 @@ class Chat:
         messages: by message ID.
         sent: every text that the bot sent or edited, in order.
         on_text: called with each message that the bot sends or edits.
-        successor: the supergroup that this group migrated to.
+        successor: the supergroup that this group migrated to, if the bot was there to learn of it.
+        hides_members: whether only a bot that is an admin can look up other members.
     """
 
     def __init__(
@@ -228,6 +229,7 @@ class Chat:
         self._has_new_text = asyncio.Event()
         self.on_text: Callable[[Message], None] = lambda _: None
         self.successor: Chat | None = None
+        self.hides_members = False
         # Supergroups have their own message IDs. Private chats and basic groups share theirs.
         self._message_ids = telegram.shared_message_ids
         if kind in {"supergroup", "channel"}:
@@ -399,8 +401,11 @@ class Chat:
 
         ``notices`` are the service messages about it, in the order in which the bot gets them.
         """
-        self.successor = successor = self.telegram.supergroup(self.title, self.owner)
+        successor = self.telegram.supergroup(self.title, self.owner)
         successor.members = self.members.copy()
+        if self.members[self.telegram.bot.id].status in {"left", "kicked"}:
+            return successor  # the Bot API server keeps its cached state of the old group
+        self.successor = successor
         bot = successor.members.pop(self.telegram.bot.id)
         await successor.set_status(bot.user, bot.status)  # the join update is sent first
         for notice in notices:

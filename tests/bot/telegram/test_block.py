@@ -78,16 +78,24 @@ async def test_block_follows_a_group_that_is_upgraded_while_the_bot_is_down(
     assert await read_blocked_groups(services) == {small.id: large.id, large.id: large.id}
 
 
-async def test_block_follows_a_group_that_is_upgraded_after_the_bot_has_left(
+async def test_bot_stays_in_a_blocked_basic_group_so_that_the_block_follows_its_upgrade(
     services: Services, telegram: FakeTelegram, run_bot: RunBot, ana: User
 ) -> None:
     small = telegram.group("Small", ana)
+    await block(services, small)
     async with run_bot():
-        await block(services, small)
-        await wait_until_left(small)
-        large = await small.migrate(notices=())
-        await large.set_status(telegram.bot, "member")
+        await wait_until(lambda: telegram.calls["getChatAdministrators", 200], "it is checked")
+        for _ in range(3):
+            await small.send(ana, "/newgame")
+            await wait_until_idle(telegram, services.redis)
+        assert (small.sent, has_bot_left(small)) == ([], False)
+        assert telegram.calls["getChatAdministrators", 200] == 1
+        large = await small.migrate()
         await wait_until_left(large)
+        await large.set_status(telegram.bot, "member")
+        await large.send(ana, "/newgame")
+        await wait_until_left(large)
+    assert not any("I hid a code" in each.text for each in large.sent)
 
 
 @on_both

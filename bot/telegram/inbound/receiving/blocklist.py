@@ -21,8 +21,8 @@ class Blocklist:
     """This process's copy of the blocked groups.
 
     Attributes:
-        groups_to_leave: The IDs of the blocked groups that the bot may still be a member of.
-            ``GroupLeaver`` empties this set.
+        groups_to_leave: The IDs of newly blocked groups, and of blocked supergroups that the bot
+            is still a member of. ``GroupLeaver`` empties this set.
     """
 
     def __init__(self, services: Services) -> None:
@@ -67,12 +67,11 @@ class Blocklist:
                 return True  # the block must follow the group
             case {"my_chat_member": {"new_chat_member": {"status": "left" | "kicked"}}}:
                 return True  # its handler cleans up, as after any removal
-            case {"my_chat_member": {"chat": {"id": int(tg_chat_id)}}}:
-                self._check_for_upgrades(tg_chat_id)
-                return self._admit_or_leave(tg_chat_id)
-            case {"message": {"chat": {"id": int(tg_chat_id)}}} | {
-                "chat_member": {"chat": {"id": int(tg_chat_id)}}
-            }:
+            case (
+                {"message": {"chat": {"id": int(tg_chat_id)}}}
+                | {"chat_member": {"chat": {"id": int(tg_chat_id)}}}
+                | {"my_chat_member": {"chat": {"id": int(tg_chat_id)}}}
+            ):
                 return self._admit_or_leave(tg_chat_id)
             case _:
                 return True
@@ -80,14 +79,6 @@ class Blocklist:
     def _admit_or_leave(self, tg_chat_id: int) -> bool:
         if tg_chat_id not in self._current_ids:
             return True
-        self.groups_to_leave.add(self._current_ids[tg_chat_id])
+        if is_supergroup(current_id := self._current_ids[tg_chat_id]):
+            self.groups_to_leave.add(current_id)
         return False
-
-    def _check_for_upgrades(self, joined_tg_chat_id: int) -> None:
-        """Revisit the blocked basic groups, because one of them may have become this supergroup.
-
-        Telegram doesn't announce the upgrade of a group that the bot has left.
-        """
-        if is_supergroup(joined_tg_chat_id) and joined_tg_chat_id not in self._current_ids:
-            blocked_ids = self._current_ids.values()
-            self.groups_to_leave.update(each for each in blocked_ids if not is_supergroup(each))

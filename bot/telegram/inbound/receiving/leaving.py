@@ -1,4 +1,8 @@
-"""Makes the bot leave the groups that an operator has blocked."""
+"""Makes the bot leave the supergroups that an operator has blocked.
+
+The bot stays in a blocked basic group, and only drops its updates. Otherwise the group could escape
+the block by becoming a supergroup, because Telegram tells only members about the new chat ID.
+"""
 
 import asyncio
 from contextlib import suppress
@@ -8,6 +12,7 @@ from typing import Final
 from telegram import Bot
 from telegram.error import BadRequest, ChatMigrated, Forbidden
 
+from bot.telegram.client.api import is_supergroup
 from bot.telegram.client.retries import attempt_call, retry_telegram
 from bot.telegram.inbound.receiving.blocklist import Blocklist
 from engine.service.core import chats, tasks, updates
@@ -36,23 +41,17 @@ class GroupLeaver:
             await retry(attempt_call, partial(self._leave, tg_chat_id), stop)
 
     async def _leave(self, tg_chat_id: int) -> None:
-        """Delete the queued updates of a group and leave it, unless it has been unblocked."""
+        """Delete the queued updates of a blocked group, and leave it if it is a supergroup."""
         services = self._services
         if tg_chat_id not in await blocks.read_blocked_groups(services):
             return
         job_ids = [job.id for job in await updates.list_drainable_updates(services, tg_chat_id)]
         await services.updates.of(updates.group_of_chat(tg_chat_id)).drain_by_id(job_ids)
         try:
-            await self._bot.leave_chat(tg_chat_id)
-        except Forbidden:  # the bot has already left
-            return
-        except BadRequest, ChatMigrated:
-            await self._follow_upgrade(tg_chat_id)
-
-    async def _follow_upgrade(self, tg_chat_id: int) -> None:
-        """Move the block if the group has become a supergroup, which leaveChat doesn't name."""
-        try:
-            with suppress(BadRequest, Forbidden):
-                await self._bot.get_chat_administrators(tg_chat_id)
+            with suppress(BadRequest, Forbidden):  # the bot has already left
+                if is_supergroup(tg_chat_id):
+                    await self._bot.leave_chat(tg_chat_id)
+                else:  # this reveals an upgrade whose notices expired while the bot was down
+                    await self._bot.get_chat_administrators(tg_chat_id)
         except ChatMigrated as error:
-            await chats.move_chat(self._services, tg_chat_id, error.new_chat_id)
+            await chats.move_chat(services, tg_chat_id, error.new_chat_id)
