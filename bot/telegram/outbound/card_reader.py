@@ -5,7 +5,7 @@ before it shows a result, and before a finished puzzle renews a membership.
 """
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from enum import Enum, auto
 from functools import partial
@@ -28,7 +28,7 @@ from engine.service.core.context import Services
 from engine.service.core.errors import SERVER_ERRORS
 from engine.service.core.metrics import ExceededLimit
 from engine.service.daily import groups
-from engine.service.daily.digests import CardView, read_card
+from engine.service.daily.digests import CardView, hide_doubtful, read_card
 
 _LOOKUP_RATE: Final = "30 per second burst 100"
 """The limit for a whole process. A result beyond it is checked the next time that it is shown."""
@@ -57,7 +57,7 @@ class _Lookup(Enum):
 
 
 class CardReader:
-    """Confirms each member once per card section. While a lookup fails, the player is shown."""
+    """Confirms each member once per card section. If a lookup fails, their own activity decides."""
 
     def __init__(self, services: Services, bot: Bot) -> None:
         self._services = services
@@ -88,14 +88,12 @@ class CardReader:
             if _Lookup.ABSENT not in found:
                 break
             view = await read_card(self._services, room.chat_id, day, is_digest=is_digest)
-        await self._renew(room, [each for each in finishers if results[each] is _Lookup.PRESENT])
-        return view
-
-    async def _renew(self, room: Room, confirmed: Collection[_Mention]) -> None:
-        player_ids = {each.player_id for each in confirmed if each.player_id}
-        if player_ids:
+        if present_ids := _select_players(finishers, results, _Lookup.PRESENT):
             with suppress(*SERVER_ERRORS):  # the card is still valid, and the next read renews them
-                await groups.renew_memberships(self._services, room.chat_id, player_ids)
+                await groups.renew_memberships(self._services, room.chat_id, present_ids)
+        if failed_ids := _select_players(results, results, _Lookup.FAILED):
+            return await hide_doubtful(self._services, room.chat_id, view, failed_ids)
+        return view
 
     async def _check(self, mention: _Mention, retry: StaleCard) -> _Lookup:
         """Look a player up, and schedule ``retry`` after a transient error."""
@@ -139,6 +137,12 @@ class CardReader:
             delay_ms = max(delay_ms, retry_after_ms(error))
         with suppress(*SERVER_ERRORS):  # the card is still valid
             await cards.mark_stale(self._services, [retry], delay_ms)
+
+
+def _select_players(
+    mentions: Iterable[_Mention], results: Mapping[_Mention, _Lookup], result: _Lookup
+) -> set[PlayerId]:
+    return {each.player_id for each in mentions if each.player_id and results[each] is result}
 
 
 def _list_mentions(room: Room, view: CardView) -> set[_Mention]:
