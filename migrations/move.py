@@ -15,6 +15,19 @@ from migrations.run import apply_migrations, lock_migrations, open_transaction
 from migrations.snapshot import Report, copy_file
 
 _BATCH_SIZE: Final = 2_000
+_SELECT_DEFERRABLE: Final = sa.text(
+    "SELECT format('DROP INDEX %s', indexrelid::regclass), pg_get_indexdef(indexrelid) "
+    "FROM pg_index WHERE indrelid = to_regclass(:table) AND NOT indisunique UNION ALL "
+    "SELECT format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname), "
+    "format('ALTER TABLE %s ADD CONSTRAINT %I %s', conrelid::regclass, conname, "
+    "pg_get_constraintdef(oid)) "
+    "FROM pg_constraint WHERE conrelid = to_regclass(:table) AND contype = 'f'"
+)
+"""Selects the statements that drop and recreate a table's plain indexes and foreign keys.
+
+Creating them after the rows is several times faster:
+https://www.postgresql.org/docs/current/populate.html#POPULATE-RM-INDEXES
+"""
 
 
 class PostgresTarget:
@@ -39,14 +52,20 @@ class PostgresTarget:
         async with self._source.reading() as sqlite:
             total = sum((await count_rows(sqlite)).values())
             for table in metadata.sorted_tables:
+                deferred = (
+                    await self._sql.execute(_SELECT_DEFERRABLE, {"table": table.name})
+                ).all()
+                for drop, _ in deferred:
+                    await self._sql.exec_driver_sql(drop)
                 rows = await sqlite.execute(sa.select(table))
                 for batch in rows.partitions(_BATCH_SIZE):
                     cleaned = [_clean_row(table, row) for row in batch]
                     await insert_together(self._sql, NewRows(table, cleaned))
                     copied += len(batch)
                     report(copied, total)
-                # Without statistics, PostgreSQL may scan a whole table to check a foreign key.
                 await self._sql.exec_driver_sql(f"ANALYZE {table.name}")
+                for _, create in deferred:
+                    await self._sql.exec_driver_sql(create)
         return await count_rows(self._sql)
 
     async def commit(self) -> None:

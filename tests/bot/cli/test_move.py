@@ -473,3 +473,21 @@ async def test_failed_backup_leaves_no_file(
     await redis.set(redis_keys.RESTORE, "copying")
     assert "has not finished" in (await codemojex("backup new.zip")).error
     assert [*backup.parent.glob("new.zip"), *backup.parent.glob(".codemojex-*")] == []
+
+
+@pytest.mark.usefixtures("backup")
+async def test_restored_postgres_has_the_same_indexes_and_constraints_as_a_new_one(
+    codemojex: Run, database_url: str, postgres: PostgresServer
+) -> None:
+    query = sa.text(
+        "SELECT indexdef FROM pg_indexes UNION "
+        "SELECT conname || pg_get_constraintdef(oid) FROM pg_constraint"
+    )
+    new_url = postgres.url(postgres.create_database())
+    await codemojex("migrate", DATABASE_URL=new_url)
+    await codemojex("restore game.zip")
+    schemas = []
+    for url in (database_url, new_url):
+        async with connect_database(url) as database, database.reading() as sql:
+            schemas.append(set((await sql.execute(query)).scalars()))
+    assert schemas[0] == schemas[1]
