@@ -60,6 +60,7 @@ class Unpacked:
 
     @property
     def database_url(self) -> str:
+        """The URL of the SQLite file."""
         return f"sqlite:///{self.database}"
 
 
