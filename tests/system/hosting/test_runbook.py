@@ -1,8 +1,7 @@
-"""The runbook commands for backups without Docker work, and expose nothing on Supabase."""
+"""The documented steps for restoring dumps work, and expose nothing on Supabase."""
 
 import asyncio
 import os
-import re
 import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -14,6 +13,7 @@ import pytest
 from bot.runtime.startup import open_database, open_services
 from bot.runtime.valkey import EmbeddedValkey, provide_server
 from bot.settings import load_settings
+from migrations.schema import WrongSchemaError
 from testbed.room import Room, score_all
 from testbed.servers.postgres import PostgresServer
 from testbed.servers.tools import provide_postgres
@@ -21,7 +21,9 @@ from tests.support.databases import migrate
 
 pytestmark = pytest.mark.slow
 
-RUNBOOK: Final = (Path(__file__).parents[3] / "docs/runbook.md").read_text()
+ROOT: Final = Path(__file__).parents[3]
+GUIDE: Final = (ROOT / "docs/dumps.md").read_text()
+DUMP: Final = 'valkey-cli -h HOST --rdb game-1.rdb && pg_dump -Ox -f game-1.sql "$DATABASE_URL"'
 IS_EXPOSED: Final = "SELECT has_table_privilege('anon', 'rounds', 'SELECT')"
 
 
@@ -45,9 +47,8 @@ async def query(url: str, statement: str) -> object:
 
 
 def find_code(word: str) -> str:
-    """Return the code block without Docker, or the inline code, that contains ``word``."""
-    parts = RUNBOOK.split("```")
-    snippets = parts[1::2] + re.findall(r"`([^`]+)`", "".join(parts[::2]))
+    """Return the code block without Docker that contains ``word``."""
+    snippets = GUIDE.split("```")[1::2]
     (code,) = [each for each in snippets if word in each and "docker" not in each]
     return code.strip()
 
@@ -65,7 +66,7 @@ async def run_script(script: str, folder: Path, redis_url: str, database_url: st
     assert await shell.wait() == 0
 
 
-async def test_backup_without_docker_restores_into_supabase_and_is_never_exposed(
+async def test_dump_restores_into_supabase_and_is_never_exposed(
     postgres: PostgresServer, supabase: str, tmp_path: Path
 ) -> None:
     old_url = postgres.url(postgres.create_database())
@@ -75,10 +76,8 @@ async def test_backup_without_docker_restores_into_supabase_and_is_never_exposed
             room = Room(services)
             await room.post("/newgame")
             await room.post(await room.wrong())
-        await run_script(find_code("pg_dump -"), tmp_path, old.url, old_url)
-    assert {(tmp_path / name).stat().st_mode & 0o077 for name in ("game-1.rdb", "game-1.sql")} == {
-        0
-    }
+        await run_script(DUMP, tmp_path, old.url, old_url)
+    await run_script(find_code("valkey-check-rdb"), tmp_path, "", "")
 
     home = tmp_path / "new"
     with EmbeddedValkey(home):
@@ -87,8 +86,10 @@ async def test_backup_without_docker_restores_into_supabase_and_is_never_exposed
     await run_script(place_snapshot.replace("/var/lib/valkey", str(home)), tmp_path, "", "")
     load_dump, finish = find_code("psql -").split(" &&\n", 1)
     with EmbeddedValkey(home) as new:
-        await run_script(f"{load_dump} {find_code('REVOKE')}", tmp_path, new.url, supabase)
+        await query(supabase, "CREATE TABLE of_another_app ()")
+        await run_script(load_dump.replace("deploy/", f"{ROOT}/deploy/"), tmp_path, "", supabase)
         assert not await query(supabase, IS_EXPOSED)
+        assert await query(supabase, IS_EXPOSED.replace("rounds", "of_another_app"))
         await run_script(finish, tmp_path, new.url, supabase)
         async with open_services(settings, new.url, supabase) as services:
             assert await score_all(services) == 1
@@ -102,3 +103,19 @@ async def test_any_command_revokes_the_api_access_to_restored_tables(
     await query(supabase, f"GRANT ALL ON ALL TABLES IN SCHEMA public TO {role}")
     async with open_database(load_settings(), supabase, is_migrating=False):
         assert not await query(supabase, IS_EXPOSED.replace("anon", role))
+
+
+@pytest.mark.parametrize("end", ["COPY public.guesses", "CREATE INDEX", "ALTER TABLE ONLY"])
+async def test_database_from_a_dump_that_broke_off_is_rejected(
+    postgres: PostgresServer, tmp_path: Path, end: str
+) -> None:
+    old_url, new_url = (postgres.url(postgres.create_database()) for _ in range(2))
+    await migrate(old_url)
+    await run_script('pg_dump -Ox -f game-1.sql "$DATABASE_URL"', tmp_path, "", old_url)
+    dump = tmp_path / "game-1.sql"
+    dump.write_text(dump.read_text().rpartition(end)[0])
+    await run_script('psql -q1 -f game-1.sql "$DATABASE_URL"', tmp_path, "", new_url)
+    for is_migrating in (True, False):
+        with pytest.raises(WrongSchemaError, match="dump that broke off"):
+            async with open_database(load_settings(), new_url, is_migrating=is_migrating):
+                pass
