@@ -1,0 +1,170 @@
+"""Times ``backup`` and ``restore`` on a large PostgreSQL database, while groups keep playing.
+
+To choose the number of guesses, run ``python -m benchmarks.backup GUESSES``.
+"""
+
+import asyncio
+import os
+import shutil
+import sys
+import time
+from collections.abc import AsyncIterator, Awaitable, Iterator, Sequence
+from contextlib import suppress
+from itertools import cycle
+from pathlib import Path
+from typing import Final
+
+import asyncpg
+import psutil
+import uvloop
+
+from benchmarks.figure import Figure
+from benchmarks.latency import compute_percentile, select_since, wait_for_replies
+from benchmarks.players import Group
+from benchmarks.processes import PROCESSES, open_installation, read_resident_bytes
+from bot.errors import ProgramError
+from engine.store.database import Database
+from testbed.fake_telegram import FakeTelegram
+from testbed.installation import Installation
+from testbed.servers.tools import provide_postgres
+
+_GUESSES_PER_S: Final = 10
+_GROUP_COUNT: Final = 100
+_FILL: Final = """
+SET session_replication_role = replica;  -- skips the foreign key checks
+CREATE FUNCTION pg_temp.id(kind text, n bigint) RETURNS text RETURN kind || lpad(n::text, 11, '0');
+CREATE TEMP TABLE plain_indexes AS SELECT indexname, indexdef FROM pg_indexes
+WHERE tablename = 'guesses' AND indexname LIKE 'ix%';
+DO $$ DECLARE name text; BEGIN
+    FOR name IN SELECT indexname FROM plain_indexes LOOP EXECUTE 'DROP INDEX ' || name; END LOOP;
+END $$;
+INSERT INTO chats (id, tg_chat_id, is_private, title, is_unreachable)
+SELECT pg_temp.id('CHT', n), -n, false, md5(n::text), false FROM generate_series(1, {chats}) n;
+INSERT INTO rooms (id, chat_id, thread_id, paused_by_chat, paused_by_operator, board_sent_ms)
+SELECT pg_temp.id('ROM', n), pg_temp.id('CHT', n), 0, false, false, 0
+FROM generate_series(1, {chats}) n;
+INSERT INTO players (id, tg_user_id, name)
+SELECT pg_temp.id('PLR', n), 9e9 + n, left(md5(n::text), 8) FROM generate_series(0, {chats} * 5) n;
+INSERT INTO rounds (id, room_id, number, size, theme, keyboard, secret, nonce, commitment,
+    opened_ms, minutes, remaining_ms, is_ended_early, ended_ms, guess_count)
+SELECT pg_temp.id('GAM', n), pg_temp.id('ROM', n % {chats} + 1), n, 'normal', 'fruits',
+    '0 1 2 3 4 5 6 7 8 9 10 11', '0 1 2 3 4', md5(n::text), encode(sha256(n::text::bytea), 'hex'),
+    {now_ms}, 20, 0, false, {now_ms}, 50
+FROM generate_series(0, {chats} * 20 - 1) n;
+INSERT INTO guesses (job_id, round_id, player_id, emoji_ids, points, seq, is_counted, request_id)
+SELECT pg_temp.id('JOB', n), pg_temp.id('GAM', n / 50),
+    pg_temp.id('PLR', n / 50 % {chats} * 5 + n % 5),
+    (random() * 1e14)::bigint::text, random() * 500, {now_ms}::bigint * 1000 + n * 997::bigint,
+    true, -1e12 - n / 50 % {chats} || ':' || n
+FROM generate_series(0, {chats} * 1000 - 1) n;
+INSERT INTO standings (round_id, player_id, guess_count, best_points, first_seq)
+SELECT round_id, player_id, count(*), max(points), min(seq) FROM guesses GROUP BY 1, 2;
+DO $$ DECLARE statement text; BEGIN
+    FOR statement IN SELECT indexdef FROM plain_indexes LOOP EXECUTE statement; END LOOP;
+END $$
+"""
+"""Gives each group five players and 20 rounds of 50 guesses."""
+
+
+def measure(*, is_quick: bool, guess_count: int = 1_000_000) -> Iterator[Figure]:
+    async def collect() -> list[Figure]:
+        await fill(installation, 1_000 if is_quick else guess_count)
+        figures = [each async for each in time_backups(installation, 1 if is_quick else 15)]
+        return figures + [each async for each in time_restores(installation)]
+
+    with open_installation() as installation:
+        yield from uvloop.run(collect())
+
+
+async def fill(installation: Installation, guess_count: int) -> None:
+    await asyncio.to_thread(installation.configure, "http://127.0.0.1:1", "1:unused")
+    sql = await asyncpg.connect(installation.database_url)
+    await sql.execute(_FILL.format(chats=guess_count // 1_000, now_ms=time.time_ns() // 1_000_000))
+    for statement in ("VACUUM ANALYZE", "CHECKPOINT"):
+        await sql.execute(statement)
+    await sql.close()
+
+
+async def time_backups(installation: Installation, idle_s: int) -> AsyncIterator[Figure]:
+    home = installation.home
+    urls = {"REDIS_URL": installation.valkey.url, "DATABASE_URL": installation.database_url}
+    pg_dump = [str(provide_postgres() / "pg_dump"), "-Ox", "-f", "game.sql", urls["DATABASE_URL"]]
+    async with FakeTelegram(is_unlimited=True) as telegram:
+        installation.set_environment(telegram.url, telegram.token)
+        for name in PROCESSES["PostgreSQL"]:
+            await installation.start(name)
+        database = Database(installation.database_url)
+        groups = [Group(telegram, database) for _ in range(_GROUP_COUNT)]
+        for group in groups:
+            await group.open_round()
+        await database.close()
+        _, p95_s = await _play_during(groups, asyncio.sleep(idle_s))
+        yield Figure("no backup: quiet-room p95 latency", p95_s, "s")
+        for name, command, file in (
+            ("pg_dump", pg_dump, "game.sql"),
+            ("backup", _build_command("backup"), "game.zip"),
+        ):
+            figures, p95_s = await _play_during(groups, _run(name, command, home, urls))
+            for figure in figures:
+                yield figure
+            yield Figure(f"{name}: quiet-room p95 latency", p95_s, "s")
+            yield Figure(f"{name}: file size", (home / file).stat().st_size / 1e6, "MB")
+        await asyncio.to_thread(installation.stop)
+
+
+async def time_restores(installation: Installation) -> AsyncIterator[Figure]:
+    home = installation.home
+    postgres = installation.postgres
+    external = {
+        "REDIS_URL": f"{installation.valkey.url}?db=1",
+        "DATABASE_URL": postgres.url(postgres.create_database()),
+    }
+    for figure in await _run("restore into SQLite", _build_command("restore"), home, {}):
+        yield figure
+    for figure in await _run("backup of SQLite", _build_command("backup", "2.zip"), home, {}):
+        yield figure
+    await asyncio.to_thread(shutil.rmtree, home / ".data")
+    for figure in await _run("restore into PostgreSQL", _build_command("restore"), home, external):
+        yield figure
+
+
+def _build_command(verb: str, file: str = "game.zip") -> list[str]:
+    return [sys.executable, "-m", "bot.cli", verb, file]
+
+
+async def _play_during[T](groups: Sequence[Group], work: Awaitable[T]) -> tuple[T, float]:
+    """Return the result of ``work``, and the p95 reply latency in seconds while it ran."""
+    began_s = time.monotonic()
+    task = asyncio.ensure_future(work)
+    for group in cycle(groups):
+        await group.type_guess()
+        if (await asyncio.wait([task], timeout=1 / _GUESSES_PER_S))[0]:
+            break
+    guesses = select_since(began_s, (group.guesses for group in groups))
+    await wait_for_replies(guesses, timeout_s=30)
+    return await task, compute_percentile(guesses, 95).value_s
+
+
+async def _run(name: str, command: list[str], home: Path, urls: dict[str, str]) -> list[Figure]:
+    """Run a command, and return its duration and its peak resident memory."""
+    began_s = time.monotonic()
+    environment = {"PATH": os.environ["PATH"], **urls}
+    process = await asyncio.create_subprocess_exec(
+        *command, cwd=home, env=environment, stdout=asyncio.subprocess.DEVNULL
+    )
+    peak_bytes = 0
+    while process.returncode is None:
+        await asyncio.sleep(0.05)
+        with suppress(psutil.NoSuchProcess):
+            peak_bytes = max(peak_bytes, read_resident_bytes(process.pid))
+    if process.returncode:
+        raise ProgramError(f"{name} failed; see its error above")
+    return [
+        Figure(f"{name}: duration", time.monotonic() - began_s, "s"),
+        Figure(f"{name}: peak memory", peak_bytes / 1e6, "MB"),
+    ]
+
+
+if __name__ == "__main__":
+    for result in measure(is_quick=False, guess_count=int(sys.argv[1])):
+        print(result)
