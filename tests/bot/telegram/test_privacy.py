@@ -3,10 +3,8 @@
 import asyncio
 
 import pytest
-from redis import Redis
 from sqlalchemy import select
 
-from bot.runtime.redis_dump import dump_key
 from engine.service.workers import maintenance
 from engine.store import players
 from engine.store.database import Database
@@ -17,6 +15,7 @@ from testbed.waiting import TIMEOUT_S, wait_until
 from tests.bot.running import RunBot
 from tests.bot.telegram.guessing import choose, open_menu
 from tests.support.databases import on_postgres
+from tests.support.redis_keys import dump_redis
 
 pytestmark = on_postgres
 
@@ -88,7 +87,5 @@ async def _dump(database: Database, redis_url: str) -> str:
     async with database.reading() as sql:
         for table in metadata.sorted_tables:
             lines += [f"{table.name} {tuple(row)}" for row in await sql.execute(select(table))]
-    with Redis.from_url(redis_url, decode_responses=True) as redis:
-        for key in redis.scan_iter():
-            lines += map(str, dump_key(redis, key))
+    lines += map(str, await dump_redis(redis_url))
     return "\n".join(lines)

@@ -316,14 +316,12 @@ async def test_unreadable_batch_does_not_block_polling(inbox: Inbox, redis: Redi
 async def test_saved_batch_survives_backup_and_restore(
     inbox: Inbox,
     services: Services,
-    redis_url: str,
     batch: list[Json],
     telegram: FakeTelegram,
-    *,
     tmp_path: Path,
 ) -> None:
     await crash_after_saving(services, telegram, batch)
-    redis_dump.save_keys(redis_url, tmp_path / "keys")
+    await redis_dump.save_keys(services.redis, tmp_path / "keys")
     await redis_dump.delete_keys(services.redis)
     assert not await services.redis.exists(JOURNAL)
     await redis_dump.load_keys(services.redis, tmp_path / "keys")
