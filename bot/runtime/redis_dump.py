@@ -2,7 +2,7 @@
 
 RDB snapshots and ``DUMP`` payloads are not portable across versions. For example, Redis 7 cannot
 load those written by Valkey 9. Hosted services also forbid the commands that fetch a snapshot.
-See ``docs/decisions/0040-backups-scan-redis.md``.
+See ``docs/decisions/0031-backups-scan-redis.md``.
 """
 
 import asyncio
@@ -32,7 +32,6 @@ _UPDATE_JOBS: Final = re.compile(rf"emq:\{{{UPDATE_QUEUE}(\.p\d+)?\}}:jobs$")
 _GUESS_JOBS: Final = re.compile(rf"emq:\{{{GUESS_QUEUE}(\.\d+)?\}}:jobs$")
 _JOBS: Final = re.compile(f"{_UPDATE_JOBS.pattern}|{_GUESS_JOBS.pattern}")
 """Matches the hashes that store jobs. Message jobs don't matter, as the outbox restores them."""
-_GROUP_KEYS: Final = re.compile(rf"(emq:\{{{GUESS_QUEUE}[^}}]*\}}:)g:(.+):(?:pending|turns)$")
 _SKIPPED_PREFIXES: Final = (redis_keys.RESTORE, *redis_keys.BLOCKING_PREFIXES)
 _VERBS: Final = frozenset({"UNLINK", "SET", "RPUSH", "SADD", "HSET", "ZADD", "PEXPIREAT"})
 """The commands that `dump_key` writes."""
@@ -139,10 +138,6 @@ async def load_keys(redis: RedisClient, file: Path) -> None:
                 pipeline.execute_command(
                     verb, *(str(it).encode(_ENCODING) for it in (key, *values))
                 )
-                if group := _GROUP_KEYS.match(key):
-                    # The jobs that this key lists may be gone, and an audit skips a group without
-                    # jobs. A counter makes it visit the group, and is corrected too.
-                    pipeline.execute_command("ZADD", f"{group[1]}gscheduled", "NX", 1, group[2])
             # With raise_on_error, redis-py adds the command to the error message, which could leak
             # personal data.
             for reply in await pipeline.execute(raise_on_error=False):
