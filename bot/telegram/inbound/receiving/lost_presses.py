@@ -77,6 +77,6 @@ class LostPresses:
             self._losses[_ANYBODY] = loss
 
 
-def _parse_id(saved: bytes | None) -> int:
+def _parse_id(saved: bytes | str | None) -> int:
     """Return 0 for a missing or damaged value, which must not stop polling."""
     return int(saved) if saved and saved.isdigit() else 0
