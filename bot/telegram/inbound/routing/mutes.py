@@ -34,10 +34,17 @@ class RecentMutes:
                 self._statuses[envelope.tg_chat_id, member["user"]["id"]] = _Status(
                     update_id, member
                 )
+            elif change := envelope.update.get("my_chat_member"):
+                if change["old_chat_member"]["status"] == "administrator":
+                    self._forget_chat(envelope.tg_chat_id)  # only admins hear that a mute has ended
             elif envelope.is_press and self._statuses:
                 status = self._statuses.get((envelope.tg_chat_id, envelope.tg_sender_id))
                 if status is not None and status.update_id < update_id:  # a poll may be repeated
                     envelope.content[IS_MUTED] = _is_muted(status.member, now_s)
+
+    def _forget_chat(self, tg_chat_id: int) -> None:
+        for key in [key for key in self._statuses if key[0] == tg_chat_id]:
+            self._statuses.pop(key, None)
 
 
 def _is_muted(member: Json, now_s: int) -> bool:
