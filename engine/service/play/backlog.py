@@ -79,7 +79,8 @@ async def wait_for_scoring(services: Services, request: Request, room: Room, rou
     ceiling = find_ceiling(room.limits, services.guesses.of(room.id).ceiling)
     is_ending = round_.is_closed_at(clock.now_ms()) and not is_throttled(ceiling, len(queued))
     # A code that has waited for an earlier command was enqueued after this one was received.
-    won_ms = next((each.job.seq // 1_000 for each in queued if each.wins(round_)), 0)
+    win = next((each for each in queued if each.wins(round_)), None)
+    won_ms = win.job.seq // 1_000 if win else 0  # `seq` is the enqueue time in microseconds
     if is_ending or won_ms:
         until_ms = max(request.received_ms, clock.started_ms, won_ms) + _ENDING_WAIT_MS
     while queued and clock.now_ms() < until_ms:

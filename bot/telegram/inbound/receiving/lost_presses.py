@@ -33,7 +33,7 @@ class LostPresses:
         self._losses = TTLCache[int, int](10_000, _DRAFT_S)
 
     async def mark(self, polled: Sequence[Json], kept: Sequence[Json]) -> dict[int, int]:
-        """Tell each kept press about the latest loss before it, and return the new losses.
+        """Set ``LAST_LOSS`` on each kept press that follows a loss, and return the new losses.
 
         Raises:
             REDIS_ERRORS: If Redis is unavailable.
@@ -58,7 +58,7 @@ class LostPresses:
         return new
 
     def advance(self, last_update_id: int, losses: Mapping[int, int]) -> None:
-        """Move on, once a poll is stored. ``losses`` is the result of ``mark``. Doesn't block."""
+        """Save the last update ID and the result of ``mark`` for a stored poll. Doesn't block."""
         self._last_update_id = last_update_id
         self._losses.update(losses)
         self._services.background.spawn(self._save(last_update_id, losses.get(_ANYBODY)))

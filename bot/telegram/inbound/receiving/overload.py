@@ -75,6 +75,7 @@ class OverloadDetector:
         first = self._first
         latest = self._latest
         if first is None or latest is None or self._fetched - latest.fetched > _BURST:
-            return False  # Telegram doesn't say, so this may be a flood
-        is_shrinking = first.pending - latest.pending >= (latest.fetched - first.fetched) / 2
-        return is_shrinking or latest.pending < _SHORT_BACKLOG
+            return False  # without a recent backlog size, assume a flood
+        shrunk_by = first.pending - latest.pending
+        fetched = latest.fetched - first.fetched
+        return shrunk_by >= fetched / 2 or latest.pending < _SHORT_BACKLOG

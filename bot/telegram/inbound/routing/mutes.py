@@ -1,4 +1,4 @@
-"""Tells a press whether its sender was muted, before the database knows.
+"""Marks button presses with their sender's mute status, before the database has that status.
 
 Membership changes wait in the update queue, where a raid can't delay an admin's commands. A press
 skips that queue, so it would otherwise overtake a mute, or the end of one.
@@ -31,9 +31,8 @@ class RecentMutes:
             update_id = envelope.update.get("update_id", 0)
             if "chat_member" in envelope.update:
                 member = envelope.content["new_chat_member"]
-                self._statuses[envelope.tg_chat_id, member["user"]["id"]] = _Status(
-                    update_id, member
-                )
+                key = envelope.tg_chat_id, member["user"]["id"]
+                self._statuses[key] = _Status(update_id, member)
             elif change := envelope.update.get("my_chat_member"):
                 if change["old_chat_member"]["status"] == "administrator":
                     self._forget_chat(envelope.tg_chat_id)  # only admins hear that a mute has ended
@@ -43,8 +42,10 @@ class RecentMutes:
                     envelope.content[IS_MUTED] = _is_muted(status.member, now_s)
 
     def _forget_chat(self, tg_chat_id: int) -> None:
-        for key in [key for key in self._statuses if key[0] == tg_chat_id]:
-            self._statuses.pop(key, None)
+        for key in list(self._statuses):
+            member_tg_chat_id, _tg_user_id = key
+            if member_tg_chat_id == tg_chat_id:
+                self._statuses.pop(key, None)  # it may have expired since
 
 
 def _is_muted(member: Json, now_s: int) -> bool:

@@ -42,7 +42,10 @@ async def read_lines(services: Services, envelopes: Collection[Envelope]) -> dic
 
 
 async def read_line(services: Services, tg_chat_id: int) -> Line:
-    """Count the commands and the waiting guesses of a chat. In a long line, all are commands."""
+    """Count the queued commands and waiting guesses of a chat.
+
+    From ``MAX_WAITING`` updates on, the queue isn't parsed, and every update counts as a command.
+    """
     queued = await updates.read_ordered_updates(services, tg_chat_id)
     if len(queued) >= updates.MAX_WAITING:
         return Line(commands=await updates.count_ordered_updates(services, tg_chat_id))
