@@ -71,7 +71,7 @@ async def report_process(
     """Write a heartbeat with the given roles, such as ``bot worker``."""
     services.heartbeat.record.roles = roles.split()
     services.heartbeat.record.pending_at_telegram = pending_at_telegram
-    await services.beat()
+    await services.heartbeat.beat()
 
 
 async def has_stopped(redis: RedisClient, node: int) -> bool:

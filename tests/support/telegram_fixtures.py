@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from pydantic import SecretStr
 
-from bot.cli.process import serve_telegram
+from bot.process import serve_telegram
 from bot.runtime import startup
 from bot.settings import Settings
 from bot.texts.translations import ENGLISH, TRANSLATIONS

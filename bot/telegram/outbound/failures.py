@@ -7,7 +7,13 @@ from telegram.error import BadRequest, ChatMigrated, Forbidden, InvalidToken, Te
 
 from bot.telegram.client import api
 from engine.game.messages import OutgoingMessage
-from engine.service.workers import delivery
+from engine.service.workers.messenger import (
+    ChatGone,
+    ChatMoved,
+    DeliveryResult,
+    Postponed,
+    Undeliverable,
+)
 
 _CHAT_GONE: Final = (
     "chat not found",
@@ -26,9 +32,7 @@ _TOPIC_GONE: Final = (*_TOPIC_DELETED, "topic_closed")
 _MESSAGE_GONE: Final = ("message to edit not found", "can't be edited", "message_id_invalid")
 
 
-def classify(
-    error: TelegramError, messages: Sequence[OutgoingMessage]
-) -> delivery.DeliveryResult | None:
+def classify(error: TelegramError, messages: Sequence[OutgoingMessage]) -> DeliveryResult | None:
     """Map a Bot API error to a delivery result, or None if the messages may have been sent.
 
     Raises:
@@ -36,20 +40,20 @@ def classify(
     """
     match error:
         case ChatMigrated():
-            return delivery.ChatMoved(error.new_chat_id)
+            return ChatMoved(error.new_chat_id)
         case Forbidden():
-            return delivery.ChatGone(error.message)
+            return ChatGone(error.message)
         case InvalidToken():
-            return delivery.Postponed(30_000, "Telegram rejected the bot token")
+            return Postponed(30_000, "Telegram rejected the bot token")
         case BadRequest() if _has_any(error, _CHAT_GONE):
-            return delivery.ChatGone(error.message)
+            return ChatGone(error.message)
         case BadRequest() if _has_any(error, _TOPIC_GONE):
-            return delivery.Undeliverable(messages, error.message, _has_any(error, _TOPIC_DELETED))
+            return Undeliverable(messages, error.message, _has_any(error, _TOPIC_DELETED))
         case BadRequest():  # indicates a bug in our request
             raise error
     if _got_no_response(error):
         return None
-    return delivery.Postponed(2_000, error.message)
+    return Postponed(2_000, error.message)
 
 
 def is_content_rejected(error: TelegramError) -> bool:

@@ -4,19 +4,25 @@ The record acts as a lease on the node number used for ID generation, and report
 recent events and counters. Alerts, metrics, the console and the CLI aggregate these records.
 """
 
-import json
+import asyncio
 from collections import Counter, deque
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import StrEnum, auto
 from typing import Any, Final
 
+from pydantic import TypeAdapter
+
 from engine import ids, redis_keys
-from engine.lanes import RedisClient, write_even_if_full
+from engine.lanes import REDIS_ERRORS, RedisClient, write_even_if_full
+from engine.service.core import tasks
+from engine.service.core.clock import QueueClock
 from engine.service.core.metrics import LatencyHistogram, Metrics, RoomLoad
 from engine.service.core.traffic import ReportedTraffic
 
 BEAT_S: Final = 5
+_CRASHED_MS: Final = 3 * BEAT_S * 1_000
 _MINUTE_MS: Final = 60_000
 _BEATS_PER_MINUTE: Final = 12
 _REJECTION_MINUTES: Final = 10
@@ -87,6 +93,9 @@ class HeartbeatRecord:
     webhook_rejection: str | None = None
 
 
+_RECORD: Final = TypeAdapter(HeartbeatRecord)
+
+
 class LatencyWindow:
     """A one-minute sliding window over a latency histogram."""
 
@@ -109,17 +118,27 @@ class LatencyWindow:
 class Heartbeat:
     """Writes the heartbeat for this process. Set ``list_events`` to report current activity."""
 
-    def __init__(self, redis: RedisClient, metrics: Metrics, roles: str) -> None:
+    def __init__(
+        self,
+        redis: RedisClient,
+        clock: QueueClock,
+        metrics: Metrics,
+        roles: str,
+        partitions: int = 1,
+    ) -> None:
         self.record = HeartbeatRecord(roles.split())
         self.list_events: Callable[[], list[ProcessEvent]] | None = None
         self._redis = redis
+        self._clock = clock
+        self._partitions = partitions
+        self._node = 0
         self._metrics = metrics
         self._scored_by_beat: deque[Counter[str]] = deque(maxlen=_BEATS_PER_MINUTE)
         self._scoring_latency = LatencyWindow(metrics.scoring_latency)
         self._reply_latency = LatencyWindow(metrics.reply_latency)
         self._reported_updates: Counter[str] = Counter()
 
-    async def lease_node(self, now_ms: int) -> int:
+    async def lease_node(self) -> int:
         """Lease a node number for generating IDs. ``write`` renews the lease.
 
         Numbers are assigned round-robin, so a stalled process's number is not reused soon.
@@ -128,22 +147,42 @@ class Heartbeat:
             RuntimeError: If all node numbers are leased.
         """
         if self.record.roles:
-            self.record.events[ProcessEvent.START] = now_ms + _MINUTE_MS
+            self.record.events[ProcessEvent.START] = self._clock.now_ms() + _MINUTE_MS
         for _ in range(ids.NODES):
             count = await write_even_if_full(self._redis, "INCR", redis_keys.NODE_COUNTER)
-            node = int(count) % ids.NODES
-            if await self.write(node, now_ms, "NX"):
-                return node
+            self._node = int(count) % ids.NODES
+            if await self.write("NX"):
+                return self._node
         raise RuntimeError(
             f"all {ids.NODES} node numbers are in use: stop some processes, or wait a minute"
         )
 
-    async def write(self, node: int, now_ms: int, *options: str) -> bool:
+    async def run(self, stop: asyncio.Event) -> None:
+        """Call ``beat`` periodically until ``stop`` is set."""
+        await tasks.repeat(self.beat, BEAT_S, stop)
+        self.record.roles = []  # the node number stays leased
+        with suppress(*REDIS_ERRORS, OSError, RuntimeError):  # the record expires by itself
+            async with asyncio.timeout(1):
+                await self.write()
+
+    async def beat(self) -> None:
+        """Write the record, restore the partition count if it is missing, and sync the clock."""
+        await self.write()
+        key = redis_keys.PARTITION_COUNT
+        await write_even_if_full(self._redis, "SET", key, self._partitions, "NX")
+        await self._clock.sync()
+
+    async def read_processes(self) -> Processes:
+        """Read and aggregate the records of all processes."""
+        return await read_processes(self._redis, self._clock.now_ms())
+
+    async def write(self, *options: str) -> bool:
         """Refresh the record and write it to Redis. Return whether the write took effect.
 
         ``options`` are passed to the SET command. The TTL is long enough for recent events and
         rejections to remain visible after the process exits.
         """
+        now_ms = self._clock.now_ms()
         record = self.record
         record.written_ms = now_ms
         self._add_events(now_ms)
@@ -156,8 +195,8 @@ class Heartbeat:
         record.polling_behind_ms = self._metrics.polling_behind_ms if is_polling else 0
         minutes = _REJECTION_MINUTES if record.rejections else 1
         expires_ms = max([now_ms + minutes * _MINUTE_MS, *record.events.values()])
-        text = json.dumps({name: getattr(record, name) for name in HeartbeatRecord.__slots__})
-        key = redis_keys.heartbeat(node)
+        text = _RECORD.dump_json(record).decode()
+        key = redis_keys.heartbeat(self._node)
         ttl_ms = expires_ms - now_ms
         return bool(await write_even_if_full(self._redis, "SET", key, text, "PX", ttl_ms, *options))
 
@@ -248,7 +287,7 @@ class Processes:
         self.reply_latency.add(record.reply_latency)
         if record.roles and record.pending_at_telegram is not None:
             self.pending_at_telegram = record.pending_at_telegram
-        has_crashed = now_ms - record.written_ms >= 3 * BEAT_S * 1_000
+        has_crashed = now_ms - record.written_ms >= _CRASHED_MS
         if not has_crashed:
             self.traffic += record.traffic
         if "bot" in record.roles and not has_crashed:
@@ -266,14 +305,7 @@ def _keep_recent(by_minute: dict[str, dict[str, int]], now_ms: int) -> dict[str,
 async def read_records(redis: RedisClient) -> list[HeartbeatRecord]:
     """Read the heartbeat records of all processes, including recently stopped ones."""
     texts: Any = await redis.mget([redis_keys.heartbeat(node) for node in range(ids.NODES)])
-    return [_parse_record(text) for text in texts if text is not None]
-
-
-def _parse_record(text: bytes) -> HeartbeatRecord:
-    """Parse a heartbeat from JSON, ignoring unknown fields."""
-    fields = json.loads(text)
-    known = {name: fields[name] for name in HeartbeatRecord.__slots__ if name in fields}
-    return HeartbeatRecord(**known)
+    return [_RECORD.validate_json(text) for text in texts if text is not None]
 
 
 async def read_processes(redis: RedisClient, now_ms: int | None = None) -> Processes:

@@ -9,8 +9,8 @@ from engine.game.request_id import RequestId
 from engine.ids import RoomId, RoundId
 from engine.service.admin import access
 from engine.service.core import directory
-from engine.service.core.context import Outcome, Services
-from engine.service.core.requests import Request
+from engine.service.core.context import Services
+from engine.service.core.requests import Outcome, Request
 from engine.service.play.payload import dedup_key_of
 from engine.store import guesses
 

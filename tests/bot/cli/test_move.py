@@ -19,7 +19,7 @@ from pydantic import SecretStr
 from redis.asyncio import Redis
 
 from bot.cli import archive
-from bot.cli.process import serve_telegram
+from bot.process import serve_telegram
 from bot.runtime.installation import read_installation
 from bot.runtime.startup import connect_database, open_services
 from bot.runtime.valkey import EmbeddedValkey
@@ -28,7 +28,8 @@ from bot.settings import load_settings
 from engine import redis_keys
 from engine.game.messages import BoardUpdate
 from engine.lanes import State
-from engine.service.core.context import Outcome, Services
+from engine.service.core.context import Services
+from engine.service.core.requests import Outcome
 from engine.service.workers.maintenance import Maintenance
 from engine.service.workers.scoring import score_guesses
 from engine.store.installation import Installation

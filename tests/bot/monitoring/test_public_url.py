@@ -49,7 +49,7 @@ async def test_running_bot_reports_its_public_url_in_its_heartbeat(
     services: Services, run_bot: RunBot, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("bot.monitoring.public_url._RECHECK_S", 0.1)
-    monkeypatch.setattr("engine.service.core.context.BEAT_S", 0.1)
+    monkeypatch.setattr("engine.service.core.heartbeat.BEAT_S", 0.1)
 
     async def is_reported() -> bool:
         return ProcessEvent.PUBLIC_URL_UP in (await read_processes(services.redis)).events

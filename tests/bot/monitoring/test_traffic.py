@@ -41,7 +41,7 @@ def build_message(tg_chat_id: int, thread_id: int = 0, update_id: int = 1) -> di
 
 
 async def read(services: Services, limit: int = 20, search: str = "") -> Overview:
-    await services.beat()
+    await services.heartbeat.beat()
     return await read_overview(services, RoomFilter(search), limit)
 
 
@@ -79,7 +79,7 @@ async def test_traffic_of_a_blocked_forum_is_shown_by_topic_across_processes(
     blocklist.drop_blocked([build_message(-1, thread_id) for thread_id in range(100, 130)])
     other = Metrics()
     other.traffic.count_unread([build_message(-1, 7)] * 5)
-    await Heartbeat(services.redis, other, "bot").lease_node(services.clock.now_ms())
+    await Heartbeat(services.redis, services.clock, other, "bot").lease_node()
     overview = await read(services)
     assert [each.traffic for each in overview.rooms] == [Rates(90, 90), Rates(0, 0)]
     assert overview.rooms[0].id == room_id

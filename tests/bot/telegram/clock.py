@@ -3,7 +3,7 @@
 import time
 
 from engine.game.days import DAY_MS
-from engine.service.core.context import QueueClock
+from engine.service.core.clock import QueueClock
 from tests.support.midday import find_shift_ms
 
 

@@ -9,7 +9,7 @@ from typing import Final
 from playwright.async_api import Browser, Page
 from pydantic import SecretStr
 
-from bot.cli.process import serve_telegram
+from bot.process import serve_telegram
 from bot.settings import Settings
 from bot.texts.render import Renderer
 from demo.chat import list_visible

@@ -5,8 +5,8 @@ import asyncio
 from engine.game.messages import DeletionOffer, Rejection
 from engine.game.model import Account
 from engine.game.request_id import RequestId
-from engine.service.core.context import Outcome, Services
-from engine.service.core.requests import Request
+from engine.service.core.context import Services
+from engine.service.core.requests import Outcome, Request
 from engine.service.privacy import accept_deletion, continue_deletions
 from testbed.room import BEN, Room, or_rejection
 

@@ -19,8 +19,8 @@ from engine.game.messages import Coverage, Reason, RejectedError, SettingsMenu
 from engine.game.settings import OFF, Choice, MenuPage, Setting
 from engine.service.admin.access import check_admin
 from engine.service.admin.settings import change_setting, show_menu
-from engine.service.core.context import Outcome, Services
-from engine.service.core.requests import Request
+from engine.service.core.context import Services
+from engine.service.core.requests import Outcome, Request
 from engine.service.play.rounds import catch_up
 
 _MAX_AGE_MS: Final = DAY_MS

@@ -32,9 +32,9 @@ from engine.game.settings import Choice, MenuPage
 from engine.ids import RoundId
 from engine.service.admin import access, languages
 from engine.service.core import directory
-from engine.service.core.context import Outcome, Services
+from engine.service.core.context import Services
 from engine.service.core.deleted import AccountDeletedError
-from engine.service.core.requests import Request
+from engine.service.core.requests import Outcome, Request
 from engine.service.core.updates import RECEIVED, SENT
 from engine.service.daily.groups import join_group
 from engine.service.play.views import read_own_guesses, read_rules

@@ -17,8 +17,8 @@ from bot.telegram.inbound.routing.keypad import Keypad, Tap
 from bot.telegram.inbound.routing.waiting import Verdict, may_wait, read_lines, select_waiting
 from engine.game.messages import Rejection
 from engine.game.model import Ban, ChatLocation
-from engine.service.core.context import Outcome, Services
-from engine.service.core.requests import Request
+from engine.service.core.context import Services
+from engine.service.core.requests import Outcome, Request
 from engine.service.core.updates import WAITS
 from engine.service.play import intake, validation
 from engine.service.play.validation import GuessContext, TypedText, ValidGuess

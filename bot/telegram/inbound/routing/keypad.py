@@ -29,8 +29,8 @@ from engine.game.request_id import Press
 from engine.ids import RoundId
 from engine.service.admin.languages import read_chosen_languages
 from engine.service.core import directory
-from engine.service.core.context import Outcome, Services
-from engine.service.core.requests import Request
+from engine.service.core.context import Services
+from engine.service.core.requests import Outcome, Request
 from engine.service.core.updates import RECEIVED, SENT, WAITS
 from engine.service.play import rejections
 from engine.service.play.validation import GuessContext

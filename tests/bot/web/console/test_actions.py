@@ -188,7 +188,7 @@ async def test_blocked_group_that_floods_outside_its_rooms_is_named_and_can_be_u
     room, room_id = await open_room(services, -1001, "<b>Spammers")
     await set_block(services, OLGA, room.location, is_blocked=True)
     services.metrics.traffic.updates[-1001, 7] += 100
-    await services.beat()
+    await services.heartbeat.beat()
     _, _, notice = (await read(client, "")).partition("Blocked chat -1001")
     notice, _, _ = notice.partition("</p>")
     assert "&lt;b&gt;Spammers" in notice

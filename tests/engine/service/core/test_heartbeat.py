@@ -18,10 +18,10 @@ async def test_error_counts_of_crashed_process_outlive_its_liveness(
     await report_process(services, "bot")
     assert await services.redis.ttl(redis_keys.heartbeat(services.ids.node)) > 3_000
     pass_time(120_000)
-    processes = await services.read_processes()
+    processes = await services.heartbeat.read_processes()
     assert (processes.roles, processes.rejections) == ({}, {"room_full": 3})
     pass_time(600_000)
-    processes = await services.read_processes()
+    processes = await services.heartbeat.read_processes()
     assert (processes.rejections, processes.events) == ({}, {"failed"})
 
 
@@ -29,8 +29,8 @@ async def test_scored_guess_count_covers_last_twelve_heartbeats(services: Servic
     for _ in range(15):
         services.metrics.scored_by_room["room"] += 1
         services.metrics.scoring_latency.record(RoomLoad.QUIET, 1_234)
-        await services.beat()
-    processes = await services.read_processes()
+        await services.heartbeat.beat()
+    processes = await services.heartbeat.read_processes()
     assert processes.scored == {"room": 12}
     assert processes.scoring_latency[RoomLoad.QUIET] == {1_200: 12}
 
@@ -43,7 +43,7 @@ async def test_heartbeats_from_older_and_newer_versions_are_readable(services: S
         "new_field": 1,
     }
     await services.redis.set(redis_keys.heartbeat(services.ids.node), json.dumps(record))
-    processes = await services.read_processes()
+    processes = await services.heartbeat.read_processes()
     assert processes.roles == {"worker": 1}
     assert processes.scoring_latency == {"quiet": {20: 3}, "backlogged": {}}
     assert processes.reply_latency == {"quiet": {}, "backlogged": {}}

@@ -13,7 +13,8 @@ from engine.service.core.directory import register_player
 from engine.service.core.requests import Request
 from engine.service.operators.actions import set_plan, set_room_limits
 from engine.service.play.intake import GuessIntake
-from engine.service.workers.scoring import PressAnswer, ScoreWorker, score_guesses
+from engine.service.workers.messenger import PressAnswer
+from engine.service.workers.scoring import ScoreWorker, score_guesses
 from engine.store import rounds
 from engine.store.privacy import NO_NAME
 from testbed.room import ANA, BEN, OLGA, Room, score_all, unsent

@@ -303,7 +303,7 @@ async def test_only_the_update_that_triggers_a_routing_bug_is_skipped(
         await wait_until(lambda: sum(bool(chat.sent) for chat in chats) == count - 1, "it replies")
         await wait_until_idle(telegram, services.redis)
     assert not chats[1].sent
-    assert ProcessEvent.FAILED in (await services.read_processes()).events
+    assert ProcessEvent.FAILED in (await services.heartbeat.read_processes()).events
 
 
 @pytest.mark.provokes_bug

@@ -9,7 +9,8 @@ from engine import redis_keys
 from engine.game.model import Account, ChatLocation
 from engine.game.request_id import Press
 from engine.ids import ROUND, RoundId
-from engine.service.core.context import Outcome, Services
+from engine.service.core.context import Services
+from engine.service.core.requests import Outcome
 from engine.service.workers.scoring import score_guesses
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
 from testbed.room import Room, score_all

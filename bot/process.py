@@ -1,4 +1,4 @@
-"""Builds and runs the components of a bot process, a worker process or a combined process."""
+"""The composition root: builds and runs a bot process, a worker process or a combined one."""
 
 import asyncio
 from contextlib import AsyncExitStack, suppress

@@ -1,0 +1,105 @@
+"""The interface through which workers reach the chats, and the results of a delivery."""
+
+from dataclasses import dataclass
+from typing import Protocol
+
+from engine.game.messages import GuessResult, Messages
+from engine.game.model import BoardMessage, Room, Round
+from engine.game.request_id import Press
+
+
+class Messenger(Protocol):
+    """Interface for sending chat messages, which keeps the engine independent of Telegram."""
+
+    async def send(
+        self, room: Room, open_round: Round | None, messages: Messages
+    ) -> DeliveryResult:
+        """Send the first message, and as many of the others as can share its API call."""
+
+    async def finish_board_swap(
+        self, room: Room, board: BoardMessage | None, *, is_recorded: bool
+    ) -> None:
+        """Remove the obsolete board message after a new one was sent. Idempotent.
+
+        If ``is_recorded`` is True, remove the old ``room.board``. Otherwise remove ``board``.
+        """
+
+    def answer_press(self, answer: PressAnswer) -> None:
+        """Show the score of a guess as a toast, without blocking."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PressAnswer:
+    """The data for a toast that shows the score of a guess entered with buttons.
+
+    ``received_ms`` is when the bot received the button press.
+    """
+
+    room: Room
+    press: Press
+    result: GuessResult
+    language: str | None
+    received_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Sent:
+    """``messages`` were delivered or are no longer needed.
+
+    ``board`` is the current board message. ``confirmed_ms`` is when Telegram confirmed the call, or
+    None if no call was needed.
+    """
+
+    messages: Messages
+    board: BoardMessage | None = None
+    confirmed_ms: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Unconfirmed:
+    """The API call got no response, so ``messages`` may or may not have been delivered.
+
+    ``board`` is the board message to record once no retries remain.
+    """
+
+    messages: Messages
+    board: BoardMessage | None
+
+
+@dataclass(frozen=True, slots=True)
+class Undeliverable:
+    """``messages`` failed permanently. Other messages to the same chat are unaffected."""
+
+    messages: Messages
+    reason: str
+    is_topic_deleted: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Postponed:
+    """Nothing was sent, and the call should be retried after ``delay_ms``.
+
+    ``reason`` is the Telegram error, or empty if our own rate limiter deferred the call.
+    ``is_chat_limit`` is True if the cause is the per-chat rate limit or an HTTP 429 for this chat.
+    """
+
+    delay_ms: int
+    reason: str = ""
+    is_chat_limit: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class ChatMoved:
+    """Nothing was sent because the chat has migrated to a new chat ID."""
+
+    tg_chat_id: int
+
+
+@dataclass(frozen=True, slots=True)
+class ChatGone:
+    """Nothing was sent because the bot can no longer post in the chat."""
+
+    reason: str
+
+
+DeliveryResult = Sent | Unconfirmed | Undeliverable | Postponed | ChatMoved | ChatGone
