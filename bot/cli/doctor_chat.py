@@ -9,7 +9,6 @@ import random
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import replace
 from typing import Final, Protocol, cast
 
 from telegram import Bot, ChatFullInfo, ChatMember, InlineKeyboardMarkup
@@ -256,4 +255,4 @@ def _build_sample_boards() -> tuple[Board, Board]:
     emoji_ids = drawn.secret[::-1]
     points = rules.count_points(drawn.secret, emoji_ids)
     guess = ScoredGuess(theme.emoji_of(emoji_ids), points, "Test", PlayerId(PLAYER + _INVALID_ID))
-    return board, replace(board, best=guess, latest=(guess,), guesses=1)
+    return board, board._replace(best=guess, latest=(guess,), guesses=1)

@@ -1,8 +1,7 @@
 """Hints revealed during a round: per-position marks and eliminated emoji."""
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from engine.game.rules import FULL_PLACE, STEP, Mark, count_points, is_probe, mark_places
 
@@ -15,8 +14,7 @@ Duplicate guesses and guesses with a repeated emoji don't count.
 EmojiIds = tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class Clues:
+class Clues(NamedTuple):
     """The hints revealed so far in a round, as emoji IDs. Not used for daily puzzles.
 
     Attributes:
@@ -45,13 +43,13 @@ def add_guess(clues: Clues, secret: EmojiIds, guess: EmojiIds) -> Clues:
     if is_probe(guess):
         return clues
     if not clues.best or points > count_points(secret, clues.best):
-        return replace(clues, best=guess, misses=0)
+        return clues._replace(best=guess, misses=0)
     if clues.best in clues.marked:
         return clues
-    clues = replace(clues, misses=clues.misses + 1)
+    clues = clues._replace(misses=clues.misses + 1)
     if clues.misses < MISSES_FOR_MARKS:
         return clues
-    clues = replace(clues, marked=(*clues.marked, clues.best))
+    clues = clues._replace(marked=(*clues.marked, clues.best))
     return _rule_out(clues, set(clues.best) - set(secret))
 
 
@@ -72,4 +70,4 @@ def find_absent_at_zero(guess: Sequence[str]) -> set[str]:
 
 
 def _rule_out(clues: Clues, emoji_ids: Iterable[str]) -> Clues:
-    return replace(clues, ruled_out=clues.ruled_out.union(emoji_ids))
+    return clues._replace(ruled_out=clues.ruled_out.union(emoji_ids))

@@ -1,6 +1,5 @@
 """Queries for plans (named sets of room limits) and the global pause."""
 
-from dataclasses import asdict
 from operator import attrgetter
 
 import sqlalchemy as sa
@@ -19,7 +18,7 @@ async def get_all(sql: Connection) -> dict[str, Limits]:
 
 async def save(sql: Connection, name: str, limits: Limits) -> None:
     """Create or overwrite a plan. The caller must sync the new limits to the queues."""
-    await insert_rows(sql, plans, [{"name": name, **asdict(limits)}], replace_conflicts)
+    await insert_rows(sql, plans, [{"name": name, **limits._asdict()}], replace_conflicts)
 
 
 async def find_room_ids_on_plan(sql: Connection, name: str) -> list[RoomId]:

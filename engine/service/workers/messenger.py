@@ -1,7 +1,6 @@
 """The interface through which workers reach the chats, and the results of a delivery."""
 
-from dataclasses import dataclass
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from engine.game.messages import GuessResult, Messages
 from engine.game.model import BoardMessage, Room, Round
@@ -28,8 +27,7 @@ class Messenger(Protocol):
         """Show the score of a guess as a toast, without blocking."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PressAnswer:
+class PressAnswer(NamedTuple):
     """The data for a toast that shows the score of a guess entered with buttons.
 
     ``received_ms`` is when the bot received the button press.
@@ -42,8 +40,7 @@ class PressAnswer:
     received_ms: int
 
 
-@dataclass(frozen=True, slots=True)
-class Sent:
+class Sent(NamedTuple):
     """``messages`` were delivered or are no longer needed.
 
     ``board`` is the current board message. ``confirmed_ms`` is when Telegram confirmed the call, or
@@ -55,8 +52,7 @@ class Sent:
     confirmed_ms: int | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Unconfirmed:
+class Unconfirmed(NamedTuple):
     """The API call got no response, so ``messages`` may or may not have been delivered.
 
     ``board`` is the board message to record once no retries remain.
@@ -66,8 +62,7 @@ class Unconfirmed:
     board: BoardMessage | None
 
 
-@dataclass(frozen=True, slots=True)
-class Undeliverable:
+class Undeliverable(NamedTuple):
     """``messages`` failed permanently. Other messages to the same chat are unaffected."""
 
     messages: Messages
@@ -75,8 +70,7 @@ class Undeliverable:
     is_topic_deleted: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Postponed:
+class Postponed(NamedTuple):
     """Nothing was sent, and the call should be retried after ``delay_ms``.
 
     ``reason`` is the Telegram error, or empty if our own rate limiter deferred the call.
@@ -88,15 +82,13 @@ class Postponed:
     is_chat_limit: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class ChatMoved:
+class ChatMoved(NamedTuple):
     """Nothing was sent because the chat has migrated to a new chat ID."""
 
     tg_chat_id: int
 
 
-@dataclass(frozen=True, slots=True)
-class ChatGone:
+class ChatGone(NamedTuple):
     """Nothing was sent because the bot can no longer post in the chat."""
 
     reason: str

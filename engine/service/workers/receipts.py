@@ -7,7 +7,6 @@ the next worker to record.
 
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -100,9 +99,9 @@ async def _read_handover(
     rooms = await directory.read_rooms(services, [room_id])
     if room_id not in rooms:
         return None
-    room = replace(rooms[room_id], board_message_id=None)
+    room = rooms[room_id]._replace(board_message_id=None)
     if old_board is not None:
-        room = replace(room, board_message_id=old_board.id, board_round_id=old_board.round_id)
+        room = room._replace(board_message_id=old_board.id, board_round_id=old_board.round_id)
     backlog = await outbox.read_backlog(services.database, message_ids)
     messages = [each.message for each in backlog]
     return outbox.Receipt(room, board, messages, services.clock.now_ms())

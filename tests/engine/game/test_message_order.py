@@ -1,7 +1,7 @@
 """The order in which the unsent messages of a chat get their Bot API calls."""
 
 import random
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 import pytest

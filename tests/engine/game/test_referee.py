@@ -1,6 +1,6 @@
 """Who wins a round, and which guesses count. The code is ``abcd``."""
 
-from dataclasses import replace
+from copy import replace
 
 from engine.game.model import Round
 from engine.game.referee import Referee, Verdict

@@ -1,6 +1,6 @@
 """Guesses are timed separately for quiet rooms and for rooms with a backlog."""
 
-from dataclasses import replace
+from copy import replace
 
 from bot.runtime.startup import open_services
 from bot.settings import load_settings
