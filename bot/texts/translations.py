@@ -3,11 +3,12 @@
 import json
 import re
 from collections.abc import Mapping
-from functools import cache
+from functools import cache, lru_cache
 from pathlib import Path
 from typing import Final
 
 from babel import Locale
+from babel.numbers import format_decimal
 
 ENGLISH: Final = "en"
 _PLACEHOLDER: Final = re.compile(r"\{\{(\w+)\}\}")
@@ -66,6 +67,13 @@ def get_locale(language: str) -> Locale:
     return Locale.parse(language, sep="-")
 
 
+@lru_cache(4_096)
+def format_number(language: str, number: int) -> str:
+    """Format a number with the language's thousands separator."""
+    return format_decimal(number, locale=get_locale(language))
+
+
+@lru_cache(4_096)
 def find_plural(language: str, key: str, count: int) -> str:
     """Return the translation of ``key`` in the plural form for ``count``.
 
