@@ -317,6 +317,20 @@ async def test_only_the_caps_of_an_operator_apply_to_a_backlog(
     assert await services.guesses.count_jobs() == scored
 
 
+async def test_backlog_of_one_room_does_not_lift_the_caps_of_another(
+    inbox: Inbox, playing: Room, group: Chat, ana: User, ben: User
+) -> None:
+    other_group = group.telegram.group("Others", ana)
+    other = Room(playing.services, other_group.id)
+    await other.post("/newgame")
+    late = build_message(other_group, ana, await other.wrong(), after_s=-50)
+    flood = build_updates(group, ben, await playing.wrong(), 60)
+    for update in flood:
+        update["message"]["date"] += 10
+    await inbox.store([late, *flood])
+    assert await playing.services.guesses.count_jobs() == 1 + 50
+
+
 async def test_first_code_wins_behind_a_backlog_of_several_pages(
     inbox: Inbox, playing: Room, group: Chat, ana: User, ben: User, *, pass_time: PassTime
 ) -> None:
