@@ -1,6 +1,6 @@
 """A chat stores a bounded number of guesses and rounds, and its totals don't change."""
 
-from dataclasses import replace
+from copy import replace
 from itertools import cycle, islice
 
 import pytest
