@@ -1,7 +1,7 @@
 """Combines concurrent requests into batches."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 
 
 class Batcher[K, V]:
@@ -62,3 +62,10 @@ class Batcher[K, V]:
         for (_, future), value in zip(batch, values, strict=True):
             if not future.done():
                 future.set_result(value)
+
+
+async def gather[T](calls: Sequence[Awaitable[T]]) -> list[T]:
+    """Like ``asyncio.gather``, but await a single call directly, which saves starting a task."""
+    if len(calls) == 1:
+        return [await calls[0]]
+    return await asyncio.gather(*calls)

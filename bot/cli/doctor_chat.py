@@ -187,7 +187,8 @@ class _ChatCheck:
         miniapp_url = None
         if self._settings.public_url and self._bot.bot.has_main_web_app:
             miniapp_url = miniapp_link(self._bot.username, self._settings.signing_key, room_id)
-        return build_board_keyboard(renderer, room_id, board, miniapp_url)
+        rows = build_board_keyboard(renderer, room_id, board, miniapp_url)
+        return InlineKeyboardMarkup.de_json({"inline_keyboard": rows})
 
     @contextmanager
     def _step(self, action: str, fallback_remedy: str = _CHECK_NETWORK) -> Iterator[None]:

@@ -4,10 +4,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final, assert_never
 
-from telegram import InlineKeyboardButton, InlineKeyboardMarkup
 from telegram.constants import KeyboardButtonStyle
 
-from bot.telegram.buttons.keyboards import arrange, build_button
+from bot.telegram.buttons.keyboards import Button, Keyboard, arrange, build_button
 from bot.texts import settings_menu
 from bot.texts.names import cut
 from bot.texts.translations import TRANSLATIONS
@@ -20,24 +19,21 @@ _PAGE_SIZE: Final = 16
 """Buttons per page. Eight rows of two buttons fit on a small phone."""
 _MAX_NAME_LENGTH: Final = 12
 
-Buttons = Sequence[InlineKeyboardButton]
-Rows = list[list[InlineKeyboardButton]]
+Buttons = Sequence[Button]
 
 
-def build_menu_keyboard(
-    translator: Translator, page: MenuPage, view: SettingsView
-) -> InlineKeyboardMarkup:
+def build_menu_keyboard(translator: Translator, page: MenuPage, view: SettingsView) -> Keyboard:
     """Build the buttons of a settings page. Every page but the main one ends with *Back*."""
     if page.setting is None:
-        return InlineKeyboardMarkup(_build_main_page(translator, view))
+        return _build_main_page(translator, view)
     rows = _build_page(translator, page.setting, page, view)
     parent = MenuPage() if page.offset_minutes is None else MenuPage(Setting.ZONE)
     back = build_button(translator.text("button_back"), parent)
-    return InlineKeyboardMarkup([*rows, [back]])
+    return [*rows, [back]]
 
 
-def _build_main_page(translator: Translator, view: SettingsView) -> Rows:
-    def open_page(setting: Setting) -> InlineKeyboardButton:
+def _build_main_page(translator: Translator, view: SettingsView) -> Keyboard:
+    def open_page(setting: Setting) -> Button:
         return build_button(translator.text(f"button_{setting}"), MenuPage(setting))
 
     offered = [setting for setting in Setting if setting.is_offered_at(view.location)]
@@ -60,7 +56,7 @@ def _build_main_page(translator: Translator, view: SettingsView) -> Rows:
 
 def _build_page(
     translator: Translator, setting: Setting, page: MenuPage, view: SettingsView
-) -> Rows:
+) -> Keyboard:
     text = translator.text
     match setting:
         case Setting.PAUSE | Setting.PAUSE_ALL:
@@ -119,7 +115,7 @@ def _label_players(setting: Setting, view: SettingsView) -> dict[str, str]:
 
 def _build_choices(
     setting: Setting, labels: dict[str, str], current: str | None = None
-) -> list[InlineKeyboardButton]:
+) -> list[Button]:
     """Build a button per value. The current one gets a check mark, as old clients lack colours."""
     buttons = []
     for value, label in labels.items():
@@ -131,7 +127,7 @@ def _build_choices(
     return buttons
 
 
-def _build_time_buttons(now_ms: int) -> list[InlineKeyboardButton]:
+def _build_time_buttons(now_ms: int) -> list[Button]:
     """Build a button per UTC offset, labelled with its local time. Whole hours come first."""
     buttons = {}
     for offset in zones.list_offsets(now_ms):
@@ -142,7 +138,9 @@ def _build_time_buttons(now_ms: int) -> list[InlineKeyboardButton]:
     return [buttons[sort_key] for sort_key in sorted(buttons)]
 
 
-def _paginate(buttons: Buttons, page: MenuPage, label_tab: Callable[[Buttons, int], str]) -> Rows:
+def _paginate(
+    buttons: Buttons, page: MenuPage, label_tab: Callable[[Buttons, int], str]
+) -> Keyboard:
     """Return one page of buttons, followed by tabs for switching pages.
 
     ``label_tab`` builds a tab label from the buttons on that page and their start index.
@@ -161,7 +159,7 @@ def _paginate(buttons: Buttons, page: MenuPage, label_tab: Callable[[Buttons, in
 
 
 def _label_by_initials(part: Buttons, _start: int) -> str:
-    return f"{_find_initial(part[0].text)}–{_find_initial(part[-1].text)}"
+    return f"{_find_initial(part[0]['text'])}–{_find_initial(part[-1]['text'])}"
 
 
 def _find_initial(label: str) -> str:

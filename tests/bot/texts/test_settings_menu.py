@@ -1,14 +1,13 @@
 """The pages of the menu, and the time zones that it offers."""
 
 from collections import Counter
-from collections.abc import Sequence
 from datetime import UTC, datetime
 from itertools import chain
 
 import pytest
-from telegram import InlineKeyboardButton
 
 from bot.telegram.buttons import callback_data
+from bot.telegram.buttons.keyboards import Keyboard
 from bot.telegram.buttons.menu_keyboards import build_menu_keyboard
 from bot.texts.settings_menu import label_zones, render_page
 from bot.texts.translations import TRANSLATIONS
@@ -47,10 +46,10 @@ def test_time_zone_is_listed_by_localized_name(
     assert labels[time_zone] == label
 
 
-def check_labels(rows: Sequence[Sequence[InlineKeyboardButton]]) -> None:
+def check_labels(rows: Keyboard) -> None:
     for row in rows:
         for button in row:
-            assert len(button.text) <= MAX_LINE // len(row), button.text
+            assert len(button["text"]) <= MAX_LINE // len(row), button["text"]
 
 
 @pytest.mark.parametrize("language", TRANSLATIONS)
@@ -72,16 +71,16 @@ def test_every_menu_option_is_reachable_and_fits_a_small_phone(language: str) ->
     choices = set()
     for page in pages:
         parse_html(render_page(translator, page, view))
-        rows = build_menu_keyboard(translator, page, view).inline_keyboard
+        rows = build_menu_keyboard(translator, page, view)
         assert len(rows) <= 10
         assert max(map(len, rows)) <= 6
         if page.offset_minutes is None:  # country names may be truncated, as they have a flag
             check_labels(rows)
         buttons = list(chain.from_iterable(rows))
-        assert len({button.text for button in buttons}) == len(buttons)
+        assert len({button["text"] for button in buttons}) == len(buttons)
         for button in buttons:
-            assert len(str(button.callback_data)) <= 64
-            action = callback_data.decode(str(button.callback_data))
+            assert len(str(button["callback_data"])) <= 64
+            action = callback_data.decode(str(button["callback_data"]))
             assert isinstance(action, callback_data.MenuAction)
             if isinstance(action, Choice):
                 choices.add(action)

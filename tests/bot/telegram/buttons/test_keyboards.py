@@ -24,19 +24,17 @@ _ROOM_ID = RoomId("ROM00000000001")
 def test_buttons_are_spread_evenly_with_at_most_six_per_row(size: str, widths: list[int]) -> None:
     board = build_empty_board(ALL_SIZES[size])
     keyboard = build_board_keyboard(Renderer(), _ROOM_ID, board, "https://a")
-    assert keyboard is not None
-    *keys, tools = keyboard.inline_keyboard
+    *keys, tools = keyboard
     assert [len(row) for row in keys] == widths
-    assert tuple(key.text for row in keys for key in row) == board.keyboard
-    assert [tool.text for tool in tools] == ["⌫", "Guess", "Mine", "Rules", "App"]
+    assert tuple(key["text"] for row in keys for key in row) == board.keyboard
+    assert [tool["text"] for tool in tools] == ["⌫", "Guess", "Mine", "Rules", "App"]
 
 
 def test_emoji_buttons_show_whether_emoji_is_ruled_out_or_in_the_code() -> None:
     board = replace(build_empty_board(ALL_SIZES["easy"]), ruled_out=("🍎",), in_code=("🍐",))
     keyboard = build_board_keyboard(Renderer(), _ROOM_ID, board, None)
-    assert keyboard is not None
-    keys = keyboard.inline_keyboard[0][:3]
-    assert [(key.text, key.style) for key in keys] == [
+    keys = keyboard[0][:3]
+    assert [(key["text"], key.get("style")) for key in keys] == [
         ("🍎✕", None),
         ("🍐✓", "primary"),
         ("🍊", None),

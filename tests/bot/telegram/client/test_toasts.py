@@ -19,8 +19,8 @@ class RecordingBot:
     def __init__(self) -> None:
         self.press_ids: list[str] = []
 
-    async def answer_callback_query(self, press_id: str, *_: object, **__: object) -> None:
-        self.press_ids.append(press_id)
+    async def call_method(self, _method: str, fields: dict[str, Any]) -> None:
+        self.press_ids.append(fields["callback_query_id"])
 
 
 @pytest.fixture
@@ -32,6 +32,7 @@ def bot() -> RecordingBot:
 async def toasts(services: Services, bot: Any, monkeypatch: pytest.MonkeyPatch) -> Toasts:
     """Toasts of which the busy chat has used up its burst, with a clock that stands still."""
     monkeypatch.setattr("throttled.utils.now_mono_f", lambda: 1_000)
+    monkeypatch.setattr("bot.telegram.client.toasts.call_method", RecordingBot.call_method)
     toasts = Toasts(services, bot)
     for _ in range(100):
         show(toasts, BUSY, Press(1, "burst"))

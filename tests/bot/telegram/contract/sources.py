@@ -41,10 +41,12 @@ def _list_library_methods() -> set[str]:
 
 
 def _find_raw_calls(node: ast.AST) -> list[str]:
-    """Find ``do_api_request(NAME)``, and ``{"method": NAME}`` for a webhook response."""
+    """Find ``do_api_request(NAME)``, ``call_method(_, NAME)`` and a webhook's ``method``."""
     match node:
         case ast.Call(func=ast.Attribute(attr="do_api_request"), args=[name, *_]):
             return [ast.literal_eval(name)]
+        case ast.Call(func=function, args=[_, ast.Constant(str(name)), *_]):
+            return [name] if ast.unparse(function).endswith("call_method") else []
         case ast.Dict(keys=[ast.Constant("method"), *_], values=[name, *_]):
             return [ast.literal_eval(name)]
     return []
