@@ -15,6 +15,7 @@ from engine.service.operators.actions import set_plan, set_room_limits
 from engine.service.play.intake import GuessIntake
 from engine.service.workers.messenger import PressAnswer
 from engine.service.workers.scoring import ScoreWorker, score_guesses
+from engine.service.workers.timing import record_latencies
 from engine.store import rounds
 from engine.store.privacy import NO_NAME
 from testbed.room import ANA, BEN, OLGA, Room, score_all, unsent
@@ -46,6 +47,7 @@ async def test_each_typed_guess_gets_its_outcome_as_a_reply(room: Room) -> None:
     assert await room.services.messages.count_jobs() == len(await unsent(room.services))
     read_metric = room.services.metrics.registry.get_sample_value
     assert read_metric("codemojex_guesses_total", {"outcome": "best", "plan": "none"}) == 2
+    await record_latencies(room.services)
     assert read_metric("codemojex_guess_seconds_count", {"rooms": "quiet"}) == 7
     assert room.services.metrics.scored_by_room.total() == 7
 

@@ -9,6 +9,7 @@ from engine.service.core.context import Services
 from engine.service.core.updates import group_of_chat
 from engine.service.play.intake import GuessIntake
 from engine.service.workers.scoring import score_guesses
+from engine.service.workers.timing import record_latencies
 from testbed.room import ANA, Room, score_all
 from tests.support.services import PassTime, age_jobs, queue_updates
 
@@ -19,7 +20,8 @@ async def send_guesses(room: Room, count: int) -> None:
         await room.post(guess, Account(1 + number % 2, "Ana"))
 
 
-def count_timed(services: Services, up_to_s: str = "+Inf") -> dict[str, float | None]:
+async def count_timed(services: Services, up_to_s: str = "+Inf") -> dict[str, float | None]:
+    await record_latencies(services)
     read_metric = services.metrics.registry.get_sample_value
     return {
         rooms: read_metric("codemojex_guess_seconds_bucket", {"rooms": rooms, "le": up_to_s})
@@ -37,8 +39,8 @@ async def test_starved_room_with_few_guesses_is_labeled_quiet(
         await send_guesses(each, count)
     pass_time(125_000)
     await score_all(services)
-    assert count_timed(services, "120.0") == {"quiet": 0, "backlogged": 0}
-    assert count_timed(services) == {"quiet": 3, "backlogged": 50}
+    assert await count_timed(services, "120.0") == {"quiet": 0, "backlogged": 0}
+    assert await count_timed(services) == {"quiet": 3, "backlogged": 50}
 
 
 async def test_last_guesses_of_flood_are_labeled_backlogged_in_any_process_or_partition(
@@ -57,7 +59,7 @@ async def test_last_guesses_of_flood_are_labeled_backlogged_in_any_process_or_pa
         await score_guesses(first, jobs)
         await lanes.complete(jobs)
         await score_all(second)
-        assert count_timed(second) == {"quiet": 0, "backlogged": 2}
+        assert await count_timed(second) == {"quiet": 0, "backlogged": 2}
 
 
 async def test_room_is_labeled_quiet_after_backlog_clears(room: Room, pass_time: PassTime) -> None:
@@ -68,7 +70,7 @@ async def test_room_is_labeled_quiet_after_backlog_clears(room: Room, pass_time:
     await age_jobs(room.services, "cm", 2)
     await send_guesses(room, 1)
     await score_all(room.services)
-    assert count_timed(room.services) == {"quiet": 1, "backlogged": 50}
+    assert await count_timed(room.services) == {"quiet": 1, "backlogged": 50}
 
 
 async def test_button_guess_delayed_by_update_flood_is_labeled_backlogged(
@@ -84,8 +86,8 @@ async def test_button_guess_delayed_by_update_flood_is_labeled_backlogged(
     round_ = await room.round()
     await GuessIntake(services).submit_emoji_ids(press, round_.id, round_.secret)
     await score_all(services)
-    assert count_timed(services, "60.0") == {"quiet": 0, "backlogged": 0}
-    assert count_timed(services) == {"quiet": 0, "backlogged": 1}
+    assert await count_timed(services, "60.0") == {"quiet": 0, "backlogged": 0}
+    assert await count_timed(services) == {"quiet": 0, "backlogged": 1}
 
 
 async def test_guesses_delayed_by_pause_are_labeled_backlogged(room: Room) -> None:
@@ -94,4 +96,4 @@ async def test_guesses_delayed_by_pause_are_labeled_backlogged(room: Room) -> No
     await room.post("/pause")
     await room.post("/resume")
     await score_all(room.services)
-    assert count_timed(room.services) == {"quiet": 0, "backlogged": 2}
+    assert await count_timed(room.services) == {"quiet": 0, "backlogged": 2}
