@@ -12,7 +12,6 @@ from starlette.types import ASGIApp
 from telegram import Bot
 from telegram.error import TelegramError
 
-from bot.dispatcher import CommandDispatcher
 from bot.monitoring import notifier
 from bot.monitoring.health import Health
 from bot.monitoring.public_url import PublicUrlMonitor
@@ -29,6 +28,7 @@ from bot.telegram.inbound.receiving.polling import Poller
 from bot.telegram.inbound.receiving.update_mode import UpdateMode
 from bot.telegram.inbound.receiving.webhook import Webhook
 from bot.telegram.inbound.routing.inbox import Inbox
+from bot.telegram.inbound.routing.router import Router
 from bot.telegram.outbound.card_editor import CardEditor
 from bot.telegram.outbound.deletions import MessageRemover
 from bot.telegram.outbound.messenger import TelegramMessenger
@@ -40,7 +40,6 @@ from bot.web.server import serve
 from engine.service.core.context import Services
 from engine.service.core.heartbeat import ProcessEvent
 from engine.service.core.purge import Purger
-from engine.service.core.watermark import Watermark
 from engine.service.play.intake import GuessIntake
 from engine.service.workers.pool import WorkerPool
 
@@ -89,7 +88,7 @@ async def serve_telegram(
         if is_bot:
             typer.echo(f"Update mode: {settings.update_mode}.")
             await process.blocklist.refresh()
-            await process.watermark.start()
+            await process.inbox.watermark.start()
             process.add_bot(update_mode)
         health = Health(
             services,
@@ -136,10 +135,8 @@ class _Process:
         self._settings = settings
         self._services = services
         self._client = TelegramClient(services, telegram, settings.calls_per_second)
-        self.watermark = Watermark(services)
-        self.inbox = Inbox(
-            services, self._client, settings.redis_replicas, self._is_outage, self.watermark
-        )
+        self._router = Router(services, self._client, settings.redis_replicas)
+        self.inbox = Inbox(services, self._router, self._is_outage)
         self.blocklist = Blocklist(services)
         self._workers: WorkerPool | None = None
         self._updates: UpdateWorker | None = None
@@ -171,40 +168,23 @@ class _Process:
         settings = self._settings
         services = self._services
         client = self._client
-        commands = CommandDispatcher(services, client.bot.username)
-        drop_blocked = self.blocklist.drop_blocked
+        receiving = settings, services, client.bot, self.inbox, update_mode
         if settings.public_url:
             # A polling process accepts webhook requests too, because a load balancer sends it some
             # while the update mode is being changed.
-            self.webhook = Webhook(
-                settings,
-                services,
-                client.bot,
-                self.inbox,
-                update_mode,
-                drop_blocked=drop_blocked,
-                watermark=self.watermark,
-            )
+            self.webhook = Webhook(*receiving, drop_blocked=self.blocklist.drop_blocked)
             access = TelegramAccess(services, client, settings.signing_key)
             miniapp = MiniApp(services, GuessIntake(services), access, settings.signing_key)
             self.miniapp = miniapp.app
             self.public_url = PublicUrlMonitor(services.redis, settings.public_url)
             self.parts += [miniapp, self.public_url]
         if self.webhook is not None and settings.update_mode == "webhook":
-            self._updates = UpdateWorker(services, client, commands)
             self.parts.append(self.webhook)
         else:
-            self.poller = Poller(
-                settings,
-                services,
-                client.bot,
-                self.inbox,
-                update_mode,
-                drop_blocked=drop_blocked,
-                watermark=self.watermark,
-            )
-            self._updates = UpdateWorker(services, client, commands, self.poller.is_flooding)
+            self.poller = Poller(*receiving, drop_blocked=self.blocklist.drop_blocked)
             self.parts.append(self.poller)
+        is_flooding = self.poller.is_flooding if self.poller else lambda _: False
+        self._updates = UpdateWorker(services, client, self._router, is_flooding)
         leaver = GroupLeaver(services, client.bot, self.blocklist)
         self.parts += [BotProfile(client.bot), self._updates, self.blocklist, leaver]
 

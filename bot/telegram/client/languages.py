@@ -1,15 +1,12 @@
 """Resolves a player's language for text messages, button presses and the Mini App."""
 
-import asyncio
 from collections.abc import Iterable
-from functools import partial
 
 from cachetools import TTLCache
 from telegram import User
 
 from bot.telegram.client.api import Json
 from bot.texts.translations import find_language
-from engine.batcher import Batcher
 from engine.service.admin.languages import read_chosen_languages, read_private_languages
 from engine.service.core.context import Services
 
@@ -41,7 +38,7 @@ class LastLanguages:
     """
 
     def __init__(self, services: Services) -> None:
-        self._read_private = Batcher(partial(read_private_languages, services), limit=500)
+        self._services = services
         self._languages = TTLCache[int, str](maxsize=10_000, ttl=3_600)
 
     async def fill_in(self, updates: Iterable[Json]) -> None:
@@ -60,9 +57,7 @@ class LastLanguages:
             elif is_needed:
                 incomplete.append(sender)
         unknown_ids = {each["id"] for each in incomplete if each["id"] not in self._languages}
-        await asyncio.gather(*map(self._load_language, unknown_ids))
+        if unknown_ids:
+            self._languages.update(await read_private_languages(self._services, unknown_ids))
         for sender in incomplete:
             sender["language_code"] = self._languages.get(sender["id"], "")
-
-    async def _load_language(self, tg_user_id: int) -> None:
-        self._languages[tg_user_id] = await self._read_private(tg_user_id) or ""

@@ -3,6 +3,7 @@
 --
 -- Keys, per press:      the draft, the missed score, the newest board, the player's draft index
 -- Arguments, per press: press ID, then the other fields of DraftEdit in drafts.py
+-- Last argument:        the TTL of a draft in seconds
 -- Reply, per press:     the fields of PressState, then a damaged key that was replaced
 --
 -- A draft is a JSON array of these fields. Older drafts lack the last ones.
@@ -15,7 +16,7 @@
 --   is_partial  whether the first emoji of the draft may have been lost
 local MAX_PRESSES = 100 -- Telegram redelivers at most one batch of 100 updates
 local MAX_DRAFTS = 10 -- per user and shard, so that a flood of short rounds leaves no more
-local TTL_S = 3600
+local TTL_S = ARGV[#ARGV]
 local EMPTY = '[[], false, []]'
 
 local function decode(saved)

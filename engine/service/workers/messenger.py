@@ -5,6 +5,7 @@ from typing import NamedTuple, Protocol
 from engine.game.messages import GuessResult, Messages
 from engine.game.model import BoardMessage, Room, Round
 from engine.game.request_id import Press
+from engine.service.play.payload import GuessPayload
 
 
 class Messenger(Protocol):
@@ -28,16 +29,12 @@ class Messenger(Protocol):
 
 
 class PressAnswer(NamedTuple):
-    """The data for a toast that shows the score of a guess entered with buttons.
-
-    ``received_ms`` is when the bot received the button press.
-    """
+    """The score of a guess that was entered with buttons, and the press that it answers."""
 
     room: Room
     press: Press
+    guess: GuessPayload
     result: GuessResult
-    language: str | None
-    received_ms: int
 
 
 class Sent(NamedTuple):

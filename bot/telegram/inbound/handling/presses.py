@@ -13,7 +13,7 @@ from bot.dispatcher import CommandDispatcher
 from bot.quotas import QuotaExceededError
 from bot.telegram.buttons import callback_data, links
 from bot.telegram.client import boards
-from bot.telegram.client.api import HANDLER_TIMEOUT_S
+from bot.telegram.client.api import HANDLER_TIMEOUT_S, Json
 from bot.telegram.client.languages import choose_language
 from bot.telegram.client.members import Membership
 from bot.telegram.client.telegram_client import TelegramClient
@@ -21,13 +21,17 @@ from bot.telegram.client.toasts import Toast
 from bot.telegram.inbound.handling import comments
 from bot.telegram.inbound.handling.menu_presses import MenuPresses
 from bot.telegram.inbound.parsing.envelopes import IS_ON_BOARD
-from bot.telegram.inbound.parsing.senders import choose_location, to_account
+from bot.telegram.inbound.parsing.senders import (
+    choose_location,
+    locate_message,
+    read_account,
+    read_press,
+)
 from bot.telegram.outbound import deletions
 from bot.texts.render import Renderer
 from engine.batcher import Batcher
 from engine.game.messages import RejectedError
-from engine.game.model import Account, ChatLocation, Room, Round
-from engine.game.request_id import Press
+from engine.game.model import ChatLocation, Room, Round
 from engine.game.settings import Choice, MenuPage
 from engine.ids import RoundId
 from engine.service.admin import access, languages
@@ -35,7 +39,6 @@ from engine.service.core import directory
 from engine.service.core.context import Services
 from engine.service.core.deleted import AccountDeletedError
 from engine.service.core.requests import Outcome, Request
-from engine.service.core.updates import RECEIVED, SENT
 from engine.service.daily.groups import join_group
 from engine.service.play.views import read_own_guesses, read_rules
 
@@ -58,11 +61,9 @@ class PressHandler:
         self._read_language = Batcher(partial(languages.read_chosen_languages, services), limit=500)
         self._slow_chats = TTLCache[int, None](maxsize=10_000, ttl=5)
 
-    async def handle(self, query: CallbackQuery, location: ChatLocation | None) -> Toast:
-        """Handle a button press and return the toast to show.
-
-        ``location`` is the chat and topic of the button, or None if Telegram omitted the message.
-        """
+    async def handle(self, query: CallbackQuery, content: Json) -> Toast:
+        """Handle a button press and return the toast to show. ``content`` is its raw form."""
+        location = locate_message(content["message"]) if query.message else None
         action = callback_data.decode(query.data or "")
         chosen = await self._read_language(query.from_user.id)
         renderer = Renderer(choose_language(chosen, query.from_user.language_code))
@@ -71,17 +72,15 @@ class PressHandler:
         location = await self._locate_button(query, location, action)
         if location is None:
             return Toast(renderer.text("toast_old"))
-        account = to_account(query.from_user)
-        request = Request(
-            location,
-            account,
-            to_press(query).request_id,
-            renderer.language,
-            received_ms=query.api_kwargs.get(RECEIVED),
-            sent_ms=query.api_kwargs.get(SENT),
-        )
+        request = read_press(content, location, read_account(content["from"]), renderer.language)
         try:
-            return await self._dispatch(query, request, renderer, action)
+            match action:
+                case callback_data.ShowOwnGuesses(round_id):
+                    return await self._show_own_guesses(query, request, renderer, round_id)
+                case callback_data.RunCommand():
+                    return await self._run_command(query, request, renderer, action)
+                case MenuPage() | Choice():
+                    return await self._menu.handle(query, request, action)
         except RejectedError as error:
             self._services.metrics.rejection_reasons.labels(error.rejection.reason).inc()
             renderer = Renderer(renderer.language, is_private=location.is_private)
@@ -93,48 +92,38 @@ class PressHandler:
             self._services.metrics.traffic.dropped[location.key] += 1
         return Toast(text)
 
-    async def _dispatch(
+    async def _show_own_guesses(
+        self, query: CallbackQuery, request: Request, renderer: Renderer, round_id: RoundId
+    ) -> Toast:
+        round_ = await self._find_open_round(request)
+        is_over = round_ is None or round_.id != round_id
+        await self._remove_old_board(query, request.location, is_over=is_over)
+        if round_ is None or is_over:
+            return self._reject(request.location, renderer.text("toast_old"))
+        guesses = await read_own_guesses(self._services, round_, query.from_user.id)
+        return Toast(renderer.render_own_guesses_toast(guesses))
+
+    async def _run_command(
         self,
         query: CallbackQuery,
         request: Request,
         renderer: Renderer,
-        action: _Action,
+        action: callback_data.RunCommand,
     ) -> Toast:
-        match action:
-            case callback_data.ShowOwnGuesses(round_id):
-                return await self._show_own_guesses(query, request, renderer, round_id)
-            case callback_data.RunCommand(text=text):
-                if await self._has_migrated(query.message, action):
-                    return self._reject(request.location, renderer.text("toast_unknown"))
-                return await self._run_command(query, request, renderer, text)
-            case MenuPage() | Choice():
-                return await self._menu.handle(query, request, action)
-
-    async def _show_own_guesses(
-        self, query: CallbackQuery, request: Request, renderer: Renderer, round_id: RoundId
-    ) -> Toast:
-        await self._remove_second_board(query, request.location)
-        round_ = await self._find_open_round(request)
-        if round_ is None or round_.id != round_id:
-            await self._remove_pressed_board(query, request.location)
-            return self._reject(request.location, renderer.text("toast_old"))
-        account = to_account(query.from_user)
-        guesses = await read_own_guesses(self._services, round_, account)
-        return Toast(renderer.render_own_guesses_toast(guesses))
-
-    async def _run_command(
-        self, query: CallbackQuery, request: Request, renderer: Renderer, text: str
-    ) -> Toast:
+        if await self._has_migrated(query.message, action):
+            return self._reject(request.location, renderer.text("toast_unknown"))
+        text = action.text
         button = find_button(text)
         if button is Button.OPENS_DAILY and not request.location.is_private:
             await access.check_access(self._services, request)
-            await self._join_group_soon(request, to_account(query.from_user))
+            await self._join_group_soon(request)
             return Toast(url=links.link_daily(self._bot.link), may_follow_missed_score=False)
         if button is Button.SHOWS_RULES:
             rules = await read_rules(self._services, request)
             return Toast(renderer.render_rules_toast(rules), may_follow_missed_score=False)
-        if query.api_kwargs.get(IS_ON_BOARD):
-            await self._remove_duplicate_paused_board(query, request)
+        if query.api_kwargs.get(IS_ON_BOARD):  # *Resume*, the only button of a paused board
+            is_over = await self._find_open_round(request) is None
+            await self._remove_old_board(query, request.location, is_over=is_over)
         command = find_command(text)
         if command is not None and isinstance(query.message, Message):
             await comments.move_game_to_command(self._services, request, command, query.message)
@@ -157,7 +146,7 @@ class PressHandler:
         room = await self._find_room(action)
         return room is not None and room.tg_chat_id != message.chat.id
 
-    async def _join_group_soon(self, request: Request, account: Account) -> None:
+    async def _join_group_soon(self, request: Request) -> None:
         """Add the player to the group's daily standings, waiting up to ``HANDLER_TIMEOUT_S``.
 
         Finishing before the puzzle opens ensures that the result counts, and lets a failed join be
@@ -165,19 +154,21 @@ class PressHandler:
         button presses in the chat.
         """
         tg_chat_id = request.location.tg_chat_id
-        joining = self._join_group(request, account)
+        joining = self._join_group(request)
         if tg_chat_id in self._slow_chats:
             self._services.background.spawn(joining)
         elif not await self._services.background.run_or_detach(joining, HANDLER_TIMEOUT_S):
             self._slow_chats[tg_chat_id] = None
 
-    async def _join_group(self, request: Request, account: Account) -> None:
+    async def _join_group(self, request: Request) -> None:
         """Add a user to the group's daily standings, unless Telegram reports a non-member.
 
         The check is needed because non-members can press buttons in a public group. If the lookup
         fails, the user is added unverified. A user who exceeds the lookup quota is skipped, even if
         they are a member.
         """
+        account = request.account
+        assert account is not None  # noqa: S101 - a press is never anonymous
         room = await directory.register_room(self._services, request.location)
         with suppress(QuotaExceededError, AccountDeletedError):
             membership = await self._members.check(
@@ -190,25 +181,18 @@ class PressHandler:
         playing = await directory.read_playing_room(self._services, request.location)
         return playing[1] if playing else None
 
-    async def _remove_second_board(self, query: CallbackQuery, location: ChatLocation) -> None:
-        """Schedule deletion of the pressed board if a newer one exists.
+    async def _remove_old_board(
+        self, query: CallbackQuery, location: ChatLocation, *, is_over: bool
+    ) -> None:
+        """Schedule the deletion of a pressed board if its round is over, or it has a successor.
 
         Duplicate boards can appear when a send is retried after getting no response.
         """
-        newest_board_id = await boards.read_newest_board(self._services.redis, location)
-        if query.message is not None and query.message.message_id < (newest_board_id or 0):
-            await self._remove_pressed_board(query, location)
-
-    async def _remove_duplicate_paused_board(self, query: CallbackQuery, request: Request) -> None:
-        """Remove an outdated paused board when its only button, *Resume*, is pressed."""
-        if await self._find_open_round(request) is None:
-            await self._remove_pressed_board(query, request.location)
-        else:
-            await self._remove_second_board(query, request.location)
-
-    async def _remove_pressed_board(self, query: CallbackQuery, location: ChatLocation) -> None:
-        if query.message is not None and query.api_kwargs.get(IS_ON_BOARD):
-            await deletions.schedule_old_board(self._services, location, query.message.message_id)
+        if query.message is None or not query.api_kwargs.get(IS_ON_BOARD):
+            return
+        message_id = query.message.message_id
+        if is_over or message_id < await boards.read_newest_board(self._services.redis, location):
+            await deletions.schedule_old_board(self._services, location, message_id)
 
     async def _locate_button(
         self, query: CallbackQuery, location: ChatLocation | None, action: _Action
@@ -229,8 +213,3 @@ class PressHandler:
             return None
         rooms = await directory.read_rooms(self._services, [action.room_id])
         return rooms.get(action.room_id)
-
-
-def to_press(query: CallbackQuery) -> Press:
-    """Extract the user ID and query ID, which let any process answer the callback query later."""
-    return Press(query.from_user.id, query.id)

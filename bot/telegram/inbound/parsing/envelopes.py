@@ -4,12 +4,16 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import Final, Self
 
-from pydantic import TypeAdapter
-
 from bot.command_parser import find_button, find_command, find_explicit_guess
-from bot.commands import Button, Check, Command, Query
+from bot.commands import Button, Check
 from bot.telegram.buttons import callback_data
 from bot.telegram.client.api import Json
+from bot.telegram.inbound.parsing.senders import (
+    REJECTION,
+    REJECTION_FORMAT,
+    find_sender,
+    is_automated,
+)
 from engine import ids
 from engine.game.messages import Rejection
 from engine.game.request_id import Press, RequestId, message_request_id
@@ -24,9 +28,6 @@ _MEMBERSHIP_FIELDS: Final = frozenset(
         "new_chat_title",
     }
 )
-_REJECTION: Final = "rejection"
-"""Custom update field for ``Request.rejection``."""
-_REJECTION_FORMAT: Final = TypeAdapter(Rejection)
 IS_ON_BOARD: Final = "is_on_board"
 """Custom field added to a callback query if the pressed button is on a board message."""
 LAST_LOSS: Final = "last_loss"
@@ -42,8 +43,14 @@ class UpdateKind(Enum):
 
     CHATTER = auto()
     """Ordinary conversation. Only used to track how far the board has scrolled up."""
-    PLAY = auto()
-    """A possible guess, or a command or button press that anyone may use."""
+    GUESS = auto()
+    """A text that may be a guess: plain, or with the guess command."""
+    TAP = auto()
+    """A press on the emoji keyboard."""
+    TOAST = auto()
+    """Any other button press that gets only a toast."""
+    COMMAND = auto()
+    """A command or button that anyone may use, and that gets a reply in the chat."""
     ADMIN_COMMAND = auto()
     """An admin-only command or button, such as /pause or /resume."""
     MEMBERSHIP = auto()
@@ -91,17 +98,11 @@ class Envelope:
 
     @property
     def may_be_guess(self) -> bool:
-        """Whether this is a text message, either plain or with the guess command."""
-        match self.content:
-            case {"message_id": _, "text": str(text), "from": {"id": int(), "is_bot": bool()}}:
-                return not text.startswith("/") or find_explicit_guess(text) is not None
-            case _:
-                return False
+        return self.kind is UpdateKind.GUESS
 
     @property
     def is_tap(self) -> bool:
-        """Whether this is a press on the emoji keyboard."""
-        return isinstance(self.action, callback_data.Tap)
+        return self.kind is UpdateKind.TAP
 
     @property
     def is_for_intake(self) -> bool:
@@ -109,9 +110,14 @@ class Envelope:
         return self.is_tap or (self.may_be_guess and not self.is_rejected)
 
     @property
+    def message(self) -> Json | None:
+        """The content, or the message of a pressed button. None if Telegram has omitted that."""
+        return self.content.get("message") if self.is_press else self.content
+
+    @property
     def is_rejected(self) -> bool:
         """Whether this is a guess that only waits for an explanation."""
-        return _REJECTION in self.content
+        return REJECTION in self.content
 
     @property
     def is_private(self) -> bool:
@@ -120,7 +126,10 @@ class Envelope:
     @property
     def changes_round(self) -> bool:
         """Whether this is /newgame or /endgame, or a button with the same effect."""
-        command = self._command
+        text = self.content.get("text", "")
+        if isinstance(action := self.action, callback_data.RunCommand):
+            text = action.text
+        command = find_command(text)
         return command is not None and command.changes_round
 
     @property
@@ -135,30 +144,6 @@ class Envelope:
         data = self.content.get("data")
         return callback_data.decode(data) if data else None
 
-    @property
-    def _command(self) -> Command | Query | None:
-        if isinstance(action := self.action, callback_data.RunCommand):
-            return find_command(action.text)
-        return find_command(self.content.get("text", ""))
-
-    @property
-    def needs_command_slot(self) -> bool:
-        """Whether the update is subject to the concurrency limit in ``CommandSlots``.
-
-        Buttons that only show a toast are exempt, as are rejected guesses and admin commands in
-        groups. In a private chat, every text message counts, because it always gets a reply.
-        """
-        if self.kind is UpdateKind.ADMIN_COMMAND or self.may_be_guess:
-            return self.is_private
-        if self.kind is UpdateKind.MEMBERSHIP:  # bans, mutes and migrations affect running games
-            return "my_chat_member" in self.update
-        if not self.is_press:
-            return True
-        action = self.action
-        if not isinstance(action, callback_data.RunCommand):
-            return False
-        return self.is_private or find_button(action.text) is Button.RUNS
-
     def add_field(self, name: str, value: object) -> Self:
         """Return a copy whose message or callback query has a custom field."""
         content = self.content | {name: value}
@@ -167,69 +152,52 @@ class Envelope:
 
     def add_rejection(self, rejection: Rejection) -> Self:
         """Return a copy that tells the handler why this guess was rejected."""
-        fields = _REJECTION_FORMAT.dump_python(rejection, mode="json", exclude_defaults=True)
-        return self.add_field(_REJECTION, fields)
-
-
-def read_rejection(message: Json) -> Rejection | None:
-    """Return what ``Envelope.add_rejection`` has added to a message, or None."""
-    if _REJECTION not in message:
-        return None
-    return _REJECTION_FORMAT.validate_python(message[_REJECTION])
+        fields = REJECTION_FORMAT.dump_python(rejection, mode="json", exclude_defaults=True)
+        return self.add_field(REJECTION, fields)
 
 
 def read_envelope(update: Json) -> Envelope:
     """Wrap a sanitized update in an ``Envelope``."""
     match update:
-        case {"callback_query": {"from": {"id": int(tg_user_id)}} as query}:
-            tg_chat_id = query.get("message", {}).get("chat", {}).get("id", tg_user_id)
-            kind = _classify_press(query)
-            return Envelope(update, query, kind, tg_chat_id=tg_chat_id, tg_sender_id=tg_user_id)
-        case {"message": {"chat": {"id": int(tg_chat_id)}} as message}:
-            kind = _classify_message(message)
-            return Envelope(update, message, kind, tg_chat_id, tg_sender_id=_find_sender(message))
-        case {"my_chat_member": {"chat": {"id": int(tg_chat_id)}} as change} | {
-            "chat_member": {"chat": {"id": int(tg_chat_id)}} as change
+        case {"callback_query": {"from": {"id": int(tg_user_id)}} as content}:
+            tg_chat_id = content.get("message", {}).get("chat", {}).get("id", tg_user_id)
+            kind = _classify_press(content, is_private=tg_chat_id > 0)
+        case {"message": {"chat": {"id": int(tg_chat_id)}} as content}:
+            kind = _classify_message(content)
+        case {"my_chat_member": {"chat": {"id": int(tg_chat_id)}} as content} | {
+            "chat_member": {"chat": {"id": int(tg_chat_id)}} as content
         }:
-            return Envelope(
-                update, change, UpdateKind.MEMBERSHIP, tg_chat_id, tg_sender_id=_find_sender(change)
-            )
+            kind = UpdateKind.MEMBERSHIP
         case _:  # malformed, or of an unknown type
             return Envelope(update, {}, UpdateKind.CHATTER, tg_chat_id=0, tg_sender_id=0)
+    return Envelope(update, content, kind, tg_chat_id, find_sender(content).get("id", tg_chat_id))
 
 
-def _find_sender(message: Json) -> int:
-    # Prefer ``sender_chat``, because ``from`` is a placeholder for anonymous admins and channels.
-    sender = message.get("sender_chat") or message.get("from") or {}
-    return int(sender.get("id", message["chat"]["id"]))
-
-
-def _classify_press(query: Json) -> UpdateKind:
+def _classify_press(query: Json, *, is_private: bool) -> UpdateKind:
     match callback_data.decode(query.get("data", "")):
+        case action if isinstance(action, callback_data.Tap):
+            return UpdateKind.TAP
         case MenuPage() | Choice():
             return UpdateKind.ADMIN_COMMAND
-        case callback_data.RunCommand(text=text):
-            return _classify_text(text)
+        case callback_data.RunCommand(text=text) if _is_for_admins(text):
+            return UpdateKind.ADMIN_COMMAND
+        case callback_data.RunCommand(text=text) if is_private or find_button(text) is Button.RUNS:
+            return UpdateKind.COMMAND
         case _:
-            return UpdateKind.PLAY
+            return UpdateKind.TOAST
 
 
 def _classify_message(message: Json) -> UpdateKind:
     if not _MEMBERSHIP_FIELDS.isdisjoint(message):
         return UpdateKind.MEMBERSHIP
     text = message.get("text")  # the sanitizer has removed it, unless it is a command or guess
-    if not isinstance(text, str) or _is_automated(message):
+    if not isinstance(text, str) or is_automated(message):
         return UpdateKind.CHATTER
-    return _classify_text(text)
+    if not text.startswith("/") or find_explicit_guess(text) is not None:
+        return UpdateKind.GUESS
+    return UpdateKind.ADMIN_COMMAND if _is_for_admins(text) else UpdateKind.COMMAND
 
 
-def _is_automated(message: Json) -> bool:
-    """Return whether a message is an automatic forward or from a bot. Neither can play."""
-    if "sender_chat" in message:  # ``from`` is only a placeholder
-        return bool(message.get("is_automatic_forward"))
-    return bool(message.get("from", {}).get("is_bot"))
-
-
-def _classify_text(text: str) -> UpdateKind:
+def _is_for_admins(text: str) -> bool:
     command = find_command(text)
-    return UpdateKind.ADMIN_COMMAND if command and command.check is Check.ADMIN else UpdateKind.PLAY
+    return command is not None and command.check is Check.ADMIN

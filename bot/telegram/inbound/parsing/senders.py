@@ -1,56 +1,95 @@
-"""Extracts the sender, chat and topic from Telegram messages."""
+"""Reads who has sent an update and where, and builds its ``Request``."""
 
-from dataclasses import replace
+from typing import Final
 
-from telegram import User
+from pydantic import TypeAdapter
 from telegram.constants import ChatID, ChatType
 
 from bot.command_parser import find_explicit_guess
 from bot.telegram.client.api import Json
-from bot.telegram.inbound.parsing.envelopes import read_rejection
 from bot.texts.names import clean_name
 from bot.texts.translations import find_language
+from engine.game.messages import Rejection
 from engine.game.model import Account, ChatLocation, Room
-from engine.game.request_id import message_request_id
+from engine.game.request_id import Press, message_request_id
 from engine.service.core.requests import Request
 from engine.service.core.traffic import find_thread_id
 from engine.service.core.updates import RECEIVED, SENT, WAITS
 from engine.service.play.validation import TypedText
 
+REJECTION: Final = "rejection"
+"""Custom message field for ``Request.rejection``."""
+REJECTION_FORMAT: Final = TypeAdapter(Rejection)
 
-def read_request(message: Json) -> Request | None:
-    """Build a ``Request`` from a message, or return None for bots and automatic forwards.
 
-    ``account`` is None for anonymous admins and channels. This works on raw JSON because
-    ``Message.de_json`` would double the CPU cost of a guess.
+def find_sender(content: Json) -> Json:
+    """Return the user or chat that has sent a message or another update, or {} if unknown.
+
+    Anonymous admins and channels send as a chat, and have only a placeholder bot in ``from``.
     """
-    sender_chat = message.get("sender_chat")
-    account = None if sender_chat else read_author(message)
-    if message.get("is_automatic_forward") or not (account or sender_chat):
+    return content.get("sender_chat") or content.get("from") or {}
+
+
+def is_automated(message: Json) -> bool:
+    """Return whether a message is from a bot or from Telegram itself, neither of which can play."""
+    sender = find_sender(message)
+    is_from_telegram = sender.get("id", ChatID.SERVICE_CHAT) == ChatID.SERVICE_CHAT
+    return bool(is_from_telegram or sender.get("is_bot") or message.get("is_automatic_forward"))
+
+
+def read_author(message: Json) -> Account | None:
+    """Return the user who wrote a message, or None if it is automated or was sent as a chat."""
+    if "sender_chat" in message or is_automated(message):
         return None
+    return read_account(message["from"])
+
+
+def read_account(user: Json) -> Account:
+    """Convert a Telegram user to an ``Account`` with a sanitized display name."""
+    return Account(user["id"], clean_name(user["first_name"], user.get("last_name"), user["id"]))
+
+
+def read_request(message: Json, language: str | None) -> Request:
+    """Build the request of a message that isn't automated.
+
+    This works on raw JSON because ``Message.de_json`` would double the CPU cost of a guess.
+    """
     location = locate_message(message)
+    account = read_author(message)
     replied = message.get("reply_to_message", {})
+    rejection = message.get(REJECTION)
     return Request(
         location,
         account,
         message_request_id(location.tg_chat_id, message["message_id"]),
-        is_channel=sender_chat is not None and sender_chat["id"] != location.tg_chat_id,
+        language,
+        is_channel=account is None and find_sender(message)["id"] != location.tg_chat_id,
         received_ms=message.get(RECEIVED),
         channel_post_id=replied["message_id"] if replied.get("is_automatic_forward") else None,
         sent_ms=message.get(SENT),
-        rejection=read_rejection(message),
+        rejection=rejection and REJECTION_FORMAT.validate_python(rejection),
         has_waited=WAITS in message,
     )
 
 
-def read_typed_text(message: Json) -> TypedText | None:
-    """Build a ``TypedText`` from a message, or return None for bots and automatic forwards."""
-    request = read_request(message)
-    if request is None:
-        return None
-    language_code = message["from"].get("language_code")
-    if request.location.is_private and language_code is not None:  # a group has its own language
-        request = replace(request, language=find_language(language_code))
+def read_press(
+    query: Json, location: ChatLocation, account: Account | None, language: str
+) -> Request:
+    """Build the request of a button press."""
+    request_id = Press(query["from"]["id"], query["id"]).request_id
+    received_ms = query.get(RECEIVED)
+    return Request(
+        location, account, request_id, language, received_ms=received_ms, sent_ms=query.get(SENT)
+    )
+
+
+def read_typed_text(message: Json) -> TypedText:
+    """Read a message that may be a guess."""
+    language = None  # a group has its own
+    language_code = message.get("from", {}).get("language_code")
+    if language_code is not None and message["chat"]["type"] == ChatType.PRIVATE:
+        language = find_language(language_code)
+    request = read_request(message, language)
     explicit_guess = find_explicit_guess(message["text"])
     if explicit_guess is not None:
         return TypedText(request, explicit_guess, is_explicit=True)
@@ -77,24 +116,3 @@ def choose_location(pressed: ChatLocation | None, room: Room | None) -> ChatLoca
     if room is not None and (pressed is None or pressed.tg_chat_id == room.tg_chat_id):
         return room.location
     return pressed
-
-
-def read_author(message: Json) -> Account | None:
-    """Return the author of a message, or None for bots and Telegram's service account.
-
-    Messages from anonymous admins and channels have a placeholder bot as their author.
-    """
-    user = message.get("from")
-    if user is None or user["is_bot"] or user["id"] == ChatID.SERVICE_CHAT:
-        return None
-    return read_account(user)
-
-
-def read_account(user: Json) -> Account:
-    """Like ``to_account``, for raw JSON."""
-    return Account(user["id"], clean_name(user["first_name"], user.get("last_name"), user["id"]))
-
-
-def to_account(user: User) -> Account:
-    """Convert a Telegram user to an ``Account`` with a sanitized display name."""
-    return Account(user.id, clean_name(user.first_name, user.last_name, user.id))

@@ -14,10 +14,9 @@ from bot.telegram.client.api import Json
 from bot.telegram.inbound.parsing.envelopes import LAST_LOSS
 from engine import redis_keys
 from engine.lanes import write_even_if_full
+from engine.redis_keys import DRAFT_TTL_S
 from engine.service.core.context import Services
 
-_DRAFT_S: Final = 3_600
-"""How long a draft is kept, and therefore how long a loss matters."""
 _ANYBODY: Final = 0
 
 
@@ -30,7 +29,7 @@ class LostPresses:
     def __init__(self, services: Services) -> None:
         self._services = services
         self._last_update_id = 0
-        self._losses = TTLCache[int, int](10_000, _DRAFT_S)
+        self._losses = TTLCache[int, int](10_000, DRAFT_TTL_S)
 
     async def mark(self, polled: Sequence[Json], kept: Sequence[Json]) -> dict[int, int]:
         """Set ``LAST_LOSS`` on each kept press that follows a loss, and return the new losses.
@@ -66,7 +65,7 @@ class LostPresses:
     async def _save(self, last_update_id: int, loss: int | None) -> None:
         redis = self._services.redis
         if loss is not None:
-            await write_even_if_full(redis, "SET", redis_keys.LAST_LOSS, loss, "EX", _DRAFT_S)
+            await write_even_if_full(redis, "SET", redis_keys.LAST_LOSS, loss, "EX", DRAFT_TTL_S)
         await write_even_if_full(redis, "SET", redis_keys.LAST_UPDATE, last_update_id)
 
     async def _load(self) -> None:

@@ -2,8 +2,6 @@
 
 import asyncio
 import time
-from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager
 from enum import Enum, auto
 from typing import Final
 
@@ -48,24 +46,13 @@ class PollerElection:
     def __init__(self, bot: Bot, update_mode: UpdateMode, lock: PollingLock, inbox: Inbox) -> None:
         self._bot = bot
         self._update_mode = update_mode
-        self._lock = lock
+        self.lock = lock
         self._inbox = inbox
         self._is_new_leader = True
         self._conflicts = 0
         self._polling_since_s: float | None = None
         """The time of the first successful poll since startup or the last outage."""
         self.state = PollerState.CHECKING
-
-    def participate(self, is_hung: Callable[[], bool]) -> AbstractAsyncContextManager[None]:
-        """Keep the leadership alive unless the poller is hung, and resign on exit."""
-        return self._lock.keep_renewed(is_hung)
-
-    async def is_leader(self) -> bool:
-        return await self._lock.is_held()
-
-    async def resign(self) -> None:
-        """Let a standby take over."""
-        await self._lock.release()
 
     async def check_connection(self) -> None:
         """After a network failure, probe Telegram and raise if it is still unreachable."""
@@ -102,7 +89,7 @@ class PollerElection:
         Raises:
             OtherPollerError: If another installation polls, and this process only just started to.
         """
-        if not await self._lock.is_held(force_check=True):
+        if not await self.lock.is_held(force_check=True):
             return True
         if self.state is PollerState.POLLING:
             self.state = PollerState.CHECKING  # a webhook may have been set
@@ -121,9 +108,9 @@ class PollerElection:
         self._conflicts = 0
         if self.state is PollerState.STANDBY:
             return
-        if self._lock.is_shared and is_network_failure(error):
+        if self.lock.is_shared and is_network_failure(error):
             self.state = PollerState.CUT_OFF
-            await self.resign()
+            await self.lock.release()
         elif self.state is PollerState.POLLING:
             self.state = PollerState.CHECKING
 
@@ -137,9 +124,9 @@ class PollerElection:
         At startup, the webhook is removed whether or not the lock was acquired.
         """
         # Take the lock first, so that running webhook processes don't restore the webhook.
-        was_held = await self._lock.is_held()
+        was_held = await self.lock.is_held()
         self._is_new_leader |= not was_held
-        if not was_held and not await self._lock.try_acquire():
+        if not was_held and not await self.lock.try_acquire():
             self.state = PollerState.STANDBY
         elif self.state is PollerState.STANDBY:
             self.state = PollerState.CHECKING

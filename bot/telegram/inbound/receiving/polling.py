@@ -24,10 +24,9 @@ from bot.telegram.inbound.receiving.shedding import FULL_POLL, Shedder
 from bot.telegram.inbound.receiving.update_mode import UpdateMode
 from bot.telegram.inbound.routing.inbox import LARGE_BATCH, Inbox
 from engine.lanes import REDIS_ERRORS
-from engine.retries import is_set_within, log_outage, summarize_error
+from engine.retries import is_set_within, log_outage, monotonic_ms, summarize_error
 from engine.service.core.context import Services
 from engine.service.core.tasks import cancel_on_stop
-from engine.service.core.watermark import Watermark
 
 _POLL_S: Final = 4
 """Long-polling timeout: how long Telegram waits for an update. Expired rounds wait for it too."""
@@ -74,10 +73,9 @@ class Poller:
         mode: UpdateMode,
         *,
         drop_blocked: UpdateFilter = list,
-        watermark: Watermark | None = None,
     ) -> None:
         self._drop_blocked = drop_blocked
-        self._watermark = watermark
+        self._watermark = inbox.watermark
         self._clock = services.clock
         self._bot = bot
         self._inbox = inbox
@@ -105,7 +103,7 @@ class Poller:
         """Return how long the current attempt to poll has been running, or 0 during a backoff."""
         if self._attempt_started_ms is None:
             return 0
-        return _now_ms() - self._attempt_started_ms
+        return monotonic_ms() - self._attempt_started_ms
 
     async def run(self, stop: asyncio.Event) -> None:
         """Poll until ``stop`` is set.
@@ -114,9 +112,7 @@ class Poller:
             ProgramError: If Telegram rejects the token, or another installation is using it.
         """
         retry = retry_telegram("polling_failed", stop)
-        async with self._election.participate(
-            is_hung=lambda: self.measure_attempt_ms() >= _HUNG_MS
-        ):
+        async with self._election.lock.keep_renewed(lambda: self.measure_attempt_ms() >= _HUNG_MS):
             while not stop.is_set():
                 await retry(self._attempt_poll, stop)
             await self._end()
@@ -124,7 +120,7 @@ class Poller:
     async def _attempt_poll(self, stop: asyncio.Event) -> None:
         if stop.is_set():
             return
-        self._attempt_started_ms = _now_ms()
+        self._attempt_started_ms = monotonic_ms()
         try:
             await self._poll(stop)
         except InvalidToken, EndPointNotFound:
@@ -161,7 +157,7 @@ class Poller:
             self._ask_for_backlog(self._record_backlog)
         if not await self._store(admitted, updates):
             await self._postpone(stop)
-        elif self._watermark is not None and not stop.is_set():
+        elif not stop.is_set():
             # A large batch is still being routed, but storing it has waited for the previous one.
             routed = self._previous if len(updates) >= LARGE_BATCH else progress
             self._watermark.record(routed.at_ms, is_caught_up=routed.is_caught_up)
@@ -186,8 +182,7 @@ class Poller:
 
     def _record_backlog(self, pending: int) -> None:
         self._shedder.detector.record_backlog(pending)
-        if self._watermark is not None:
-            self._watermark.record_backlog(pending)
+        self._watermark.record_backlog(pending)
 
     def _date_backlog(self, oldest_id: int, pending: int) -> None:
         """Update IDs are consecutive, so the count shows which updates have been sent by now."""
@@ -198,7 +193,7 @@ class Poller:
         await self._election.check_connection()
         if await self._inbox.is_accepting():
             return True
-        await self._election.resign()
+        await self._election.lock.release()
         await self._postpone(stop)
         return False
 
@@ -210,7 +205,7 @@ class Poller:
 
     async def _postpone(self, stop: asyncio.Event) -> None:
         """Wait briefly before the next poll, without failing the polling health check."""
-        self.last_poll_ms = _now_ms()
+        self.last_poll_ms = monotonic_ms()
         if self._oldest_pending_id is not None:
             self._ask_for_backlog(partial(self._date_backlog, self._oldest_pending_id))
         await is_set_within(stop, _POSTPONE_S)
@@ -268,19 +263,15 @@ class Poller:
         if polled:
             self._offset = polled[-1]["update_id"] + 1  # the next poll acknowledges them
             self._lost_presses.advance(polled[-1]["update_id"], losses)
-        self.last_poll_ms = _now_ms()
+        self.last_poll_ms = monotonic_ms()
         return True
 
     async def _end(self) -> None:
         """Route and acknowledge the last updates."""
         try:
-            if self._offset is not None and await self._election.is_leader():
+            if self._offset is not None and await self._election.lock.is_held():
                 await self._inbox.recover()
                 for offset in (_LOWEST_OFFSET, self._offset):  # don't repeat the cancelled poll
                     await self._get_updates(offset, 1, wait_s=0, timeout_s=_TRANSFER_S)
         except (TelegramError, *REDIS_ERRORS, OSError) as error:
             _log.warning("polling_ended_unconfirmed", error=type(error).__name__)
-
-
-def _now_ms() -> int:
-    return time.monotonic_ns() // 1_000_000

@@ -31,7 +31,6 @@ from engine.service.core.context import Services
 from engine.service.core.metrics import ExceededLimit
 from engine.service.core.tasks import repeat
 from engine.service.core.updates import SENT
-from engine.service.core.watermark import Watermark
 
 _CONNECTIONS: Final = 100
 _RETRY_AFTER: Final = {"Retry-After": "2"}
@@ -68,10 +67,9 @@ class Webhook:
         mode: UpdateMode,
         *,
         drop_blocked: UpdateFilter = list,
-        watermark: Watermark | None = None,
     ) -> None:
         self._drop_blocked = drop_blocked
-        self._watermark = watermark
+        self._watermark = inbox.watermark
         self._update_mode = mode
         self._url = mode.urls.wanted
         self._secret = settings.webhook_secret
@@ -122,19 +120,19 @@ class Webhook:
         now_ms = self._services.clock.now_ms()
         if not is_stored or any(SENT in update.get("message", {}) for update in updates):
             self._backlog_ends_ms = max(self._backlog_ends_ms, now_ms + _BACKLOG_MS)
-        if is_stored and self._watermark and now_ms >= self._noted_arrival_ms + _ARRIVAL_MS:
+        if is_stored and now_ms >= self._noted_arrival_ms + _ARRIVAL_MS:
             self._noted_arrival_ms = now_ms
-            self._services.background.spawn(self._record_arrival(self._watermark, now_ms))
+            self._services.background.spawn(self._record_arrival(now_ms))
         return [is_stored] * len(updates)
 
-    async def _record_arrival(self, watermark: Watermark, arrived_ms: int) -> None:
+    async def _record_arrival(self, arrived_ms: int) -> None:
         """Advance the watermark while updates arrive promptly.
 
         Telegram's pending count can't show that, because it includes the updates in flight.
         """
         await asyncio.sleep(_ARRIVAL_MS / 1_000)
         has_backlog = self._services.clock.now_ms() < self._backlog_ends_ms
-        watermark.record(arrived_ms, is_caught_up=self.problem is None and not has_backlog)
+        self._watermark.record(arrived_ms, is_caught_up=self.problem is None and not has_backlog)
 
     async def run(self, stop: asyncio.Event) -> None:
         """Keep the webhook registered and monitor its delivery status until ``stop`` is set.
@@ -164,7 +162,7 @@ class Webhook:
                 await self._set_webhook()
         if needs_change:
             self._update_mode.record_change()
-        elif self._watermark and self.problem is None and await self._inbox.is_accepting():
+        elif self.problem is None and await self._inbox.is_accepting():
             self._watermark.record(asked_ms, is_caught_up=not info.pending_update_count)
             self._watermark.record_backlog(info.pending_update_count)
 

@@ -5,13 +5,13 @@ and reads all other Redis state needed to answer the callback queries. The scrip
 processes that handle the same presses get the same guesses.
 """
 
-import asyncio
 from collections import defaultdict
 from collections.abc import Sequence
 from enum import StrEnum
 from typing import Any, NamedTuple
 
 from engine import redis_keys
+from engine.batcher import gather
 from engine.game.model import ChatLocation
 from engine.game.request_id import Press
 from engine.ids import RoundId
@@ -85,7 +85,7 @@ class Drafts:
         shards = numbers_by_shard.values()
         calls = [self._run([edits[number] for number in numbers]) for numbers in shards]
         states: dict[int, PressState] = {}
-        for numbers, replies in zip(shards, await asyncio.gather(*calls), strict=True):
+        for numbers, replies in zip(shards, await gather(calls), strict=True):
             states.update(zip(numbers, map(_parse_state, replies), strict=True))
         return [states[number] for number in range(len(edits))]
 
@@ -100,6 +100,7 @@ class Drafts:
                 redis_keys.draft_index(location.tg_chat_id, press.tg_user_id),
             ]
             arguments += [press.id, edit, emoji_id, places, last_loss]
+        arguments.append(redis_keys.DRAFT_TTL_S)
         if not count_needed_replicas(self._redis, self._replicas):
             return await self._apply_presses(keys, arguments)  # shares a pipeline with other shards
         command = ("EVAL", self._script, len(keys), *keys, *arguments)

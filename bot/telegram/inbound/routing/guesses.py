@@ -67,6 +67,8 @@ class Guesses:
         batch = await self._read(envelopes)
         verdicts = self._check(batch, batch.contexts)
         unsure = [each for each in verdicts if may_wait(batch.contexts[each], verdicts[each])]
+        if not unsure:
+            return await self._finish(envelopes, batch, verdicts, waiting=())
         lines = await read_lines(self._services, unsure)
         # A command leaves the queue only after its commit. If a room is read again now, its guesses
         # therefore find either the command queued or its effect.
@@ -84,12 +86,11 @@ class Guesses:
         by_chat = {each.tg_chat_id: batch.contexts[each] for each in verdicts if verdicts[each]}
         for context in by_chat.values():
             await intake.reopen_if_unreachable(self._services, context)
-        return await self._finish(envelopes, batch, verdicts, waiting=set())
+        return await self._finish(envelopes, batch, verdicts, waiting=())
 
     async def _read(self, envelopes: Sequence[Envelope]) -> _Batch:
         """Read the texts of players, and apply the taps to their drafts."""
-        typed = {each: read_typed_text(each.content) for each in envelopes if each.may_be_guess}
-        texts = {each: text for each, text in typed.items() if text is not None}
+        texts = {each: read_typed_text(each.content) for each in envelopes if each.may_be_guess}
         tapped = await self._keypad.read([each for each in envelopes if each.is_tap])
         requests = tapped | {each: text.request for each, text in texts.items()}
         contexts = await self._read_contexts(requests)

@@ -31,7 +31,7 @@ from engine.service.admin.languages import read_chosen_languages
 from engine.service.core import directory
 from engine.service.core.context import Services
 from engine.service.core.requests import Outcome, Request
-from engine.service.core.updates import RECEIVED, SENT, WAITS
+from engine.service.core.updates import RECEIVED, WAITS
 from engine.service.play import rejections
 from engine.service.play.validation import GuessContext
 
@@ -65,7 +65,7 @@ class Tap(NamedTuple):
 
         A repeated guess gets the request ID of its first press, so that it counts only once.
         """
-        request = context.request
+        request = replace(context.request, has_missed_score=self.state.has_missed_score)
         if self.first_press_id is not None:
             first = Press(self.envelope.tg_sender_id, self.first_press_id)
             request = replace(request, request_id=first.request_id, repeated_by=request.request_id)
@@ -103,17 +103,12 @@ class Keypad:
         chosen = await read_chosen_languages(self._services, tg_user_ids)
         locations = await self._locate(envelopes)
         requests = {}
-        for envelope, language, location in zip(envelopes, chosen, locations, strict=True):
+        for envelope, choice, location in zip(envelopes, chosen, locations, strict=True):
             query = envelope.content
             is_submit = isinstance(envelope.action, callback_data.SubmitGuess)
-            requests[envelope] = Request(
-                location,
-                senders.read_account(query["from"]) if is_submit else None,
-                envelope.request_id,
-                choose_language(language, query["from"]["language_code"]),
-                received_ms=query[RECEIVED],
-                sent_ms=query.get(SENT),
-            )
+            account = senders.read_account(query["from"]) if is_submit else None
+            language = choose_language(choice, query["from"]["language_code"])
+            requests[envelope] = senders.read_press(query, location, account, language)
         return requests
 
     async def _locate(self, envelopes: Sequence[Envelope]) -> list[ChatLocation]:

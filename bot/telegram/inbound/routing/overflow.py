@@ -37,7 +37,7 @@ class OverflowReporter:
             self._services.background.spawn(self._notify_chat(envelope))
 
     async def _notify_chat(self, dropped: Envelope) -> None:
-        message = dropped.content.get("message") if dropped.is_press else dropped.content
+        message = dropped.message
         if message is None:
             return
         # The ignore-list check below queries the database, so run it once per minute per sender.

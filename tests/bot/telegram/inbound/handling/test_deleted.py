@@ -7,10 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 import pytest
 from sqlalchemy import select
 
-from bot.dispatcher import CommandDispatcher
 from bot.telegram.client.api import Json, open_bot
-from bot.telegram.client.telegram_client import TelegramClient
-from bot.telegram.inbound.handling.worker import UpdateWorker
 from bot.telegram.inbound.parsing.envelopes import Envelope, UpdateKind, read_envelope
 from engine.game.model import Account
 from engine.service.core.context import Services
@@ -20,7 +17,7 @@ from engine.store.tables import metadata
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.room import Room, score_all
 from testbed.waiting import wait_until
-from tests.bot.running import make_settings
+from tests.bot.running import InboxWithWorker, make_settings
 from tests.bot.telegram.inbound.entry import build_press, build_updates
 from tests.engine.service.deleting import finish_deletions, press_delete
 from tests.support.databases import on_both
@@ -34,8 +31,7 @@ async def handle(services: Services, telegram: FakeTelegram) -> AsyncIterator[Ha
     """Handle an update as the worker does once it has claimed it."""
     async with open_bot(make_settings(telegram)) as bot:
         await bot.initialize()
-        commands = CommandDispatcher(services, bot.username)
-        worker = UpdateWorker(services, TelegramClient(services, bot, 0), commands)
+        worker = InboxWithWorker(services, bot).worker
 
         async def handle_claimed(envelope: Envelope) -> None:
             is_urgent = envelope.kind is UpdateKind.ADMIN_COMMAND

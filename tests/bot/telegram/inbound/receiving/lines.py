@@ -17,6 +17,7 @@ from bot.telegram.client.api import CutResponseError, Json, NoResponseError
 from bot.telegram.inbound.receiving.polling import Poller
 from bot.telegram.inbound.receiving.polling_lock import LOCK_S
 from engine.service.core.metrics import Metrics
+from engine.service.core.watermark import Watermark
 
 _MAX_S: Final = 900
 _CALL_TIMEOUT_S: Final = 10
@@ -190,6 +191,7 @@ async def _poll_all(line: Line, clock: _Clock, seed: int) -> dict[int, float]:
         redis=redis, clock=recorder, metrics=Metrics(), background=background
     )
     settings: Any = SimpleNamespace(redis_url="shared" if line.bots > 1 else None)
+    recorder.watermark = Watermark(services)
     stop = asyncio.Event()
     async with asyncio.TaskGroup() as tasks:
         for _ in range(line.bots):

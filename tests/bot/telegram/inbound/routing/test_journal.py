@@ -266,7 +266,7 @@ async def test_batch_stays_in_the_journal_while_the_database_hangs(
 async def test_batch_is_not_acknowledged_until_replicas_have_it(
     inbox: Inbox, batch: list[Json]
 ) -> None:
-    inbox._journal._replicas = 1
+    inbox._router.replicas = 1
     assert not await inbox.store_poll(batch)
 
 
