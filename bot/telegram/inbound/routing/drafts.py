@@ -10,13 +10,21 @@ from collections.abc import Sequence
 from enum import StrEnum
 from typing import Any, NamedTuple
 
+from redis.asyncio import RedisCluster
+
 from engine import redis_keys
 from engine.batcher import gather
 from engine.game.model import ChatLocation
 from engine.game.request_id import Press
 from engine.ids import RoundId
 from engine.lanes import RedisClient
-from engine.lanes.server import Server, count_needed_replicas, read_script
+from engine.lanes.server import (
+    COMMON_TAG,
+    Command,
+    Server,
+    read_script,
+    register_script,
+)
 from engine.retries import log_outage
 
 
@@ -70,8 +78,8 @@ class Drafts:
     def __init__(self, redis: RedisClient, replicas: int = 0) -> None:
         self._redis = redis
         self._replicas = replicas
-        self._script = read_script("bot.telegram", "apply_presses")
-        self._apply_presses = redis.register_script(self._script)
+        self._server = Server(redis, COMMON_TAG)
+        self._sha = register_script(read_script("bot.telegram", "apply_presses"))
 
     async def apply(self, edits: Sequence[DraftEdit]) -> list[PressState]:
         """Edit drafts in order, in one round trip. A redelivered button press has no effect.
@@ -83,13 +91,25 @@ class Drafts:
         for number, edit in enumerate(edits):
             numbers_by_shard[redis_keys.shard_of(edit.location.tg_chat_id)].append(number)
         shards = numbers_by_shard.values()
-        calls = [self._run([edits[number] for number in numbers]) for numbers in shards]
+        calls = [self._build_call([edits[number] for number in numbers]) for numbers in shards]
         states: dict[int, PressState] = {}
-        for numbers, replies in zip(shards, await gather(calls), strict=True):
+        for numbers, replies in zip(shards, await self._run(calls), strict=True):
             states.update(zip(numbers, map(_parse_state, replies), strict=True))
         return [states[number] for number in range(len(edits))]
 
-    async def _run(self, edits: Sequence[DraftEdit]) -> Any:
+    async def _run(self, calls: Sequence[Command]) -> list[Any]:
+        if isinstance(self._redis, RedisCluster):
+            return await gather([self._run_in_cluster(self._redis, call) for call in calls])
+        return await self._server.run_replicated(self._replicas, *calls)
+
+    async def _run_in_cluster(self, cluster: RedisCluster, call: Command) -> Any:
+        if not self._replicas:
+            return await cluster.execute_command(*call)  # shares a pipeline with the node's shards
+        _, _, _, first_key, *_ = call
+        (replies,) = await Server(cluster, str(first_key)).run_replicated(self._replicas, call)
+        return replies
+
+    def _build_call(self, edits: Sequence[DraftEdit]) -> Command:
         keys = []
         arguments: list[str | int] = []
         for press, location, round_id, edit, emoji_id, places, last_loss in edits:
@@ -100,12 +120,7 @@ class Drafts:
                 redis_keys.draft_index(location.tg_chat_id, press.tg_user_id),
             ]
             arguments += [press.id, edit, emoji_id, places, last_loss]
-        arguments.append(redis_keys.DRAFT_TTL_S)
-        if not count_needed_replicas(self._redis, self._replicas):
-            return await self._apply_presses(keys, arguments)  # shares a pipeline with other shards
-        command = ("EVAL", self._script, len(keys), *keys, *arguments)
-        (replies,) = await Server(self._redis, keys[0]).run_replicated(self._replicas, command)
-        return replies
+        return ("EVALSHA", self._sha, len(keys), *keys, *arguments, redis_keys.DRAFT_TTL_S)
 
 
 def _parse_state(reply: Sequence[Any]) -> PressState:
