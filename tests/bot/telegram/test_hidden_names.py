@@ -28,6 +28,7 @@ async def test_removed_leader_leaves_the_board_until_guessing_again(
 
 
 @on_both
+@pytest.mark.usefixtures("short_wait_for_winner")
 async def test_queued_guesses_of_an_ignored_player_are_shown_without_the_name(
     bot: Settings, services: Services, group: Chat, ana: User, ben: User
 ) -> None:

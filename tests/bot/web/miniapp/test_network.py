@@ -10,6 +10,8 @@ from testbed.waiting import wait_until
 from tests.bot.web.miniapp.playing import open_through, secret_buttons, submit
 
 MAX_RETRY_MS = 19_000
+_NOTICE_MS = 5_000
+"""How long a tip is shown. The first guess with a repeated emoji gets one."""
 _SWALLOW_EVENTS = """{
     const realFetch = fetch;
     window.fetch = async (path, options) => {
@@ -41,6 +43,7 @@ async def test_stalled_guess_is_shown_as_unsent_and_retried_with_the_same_id(
     await wait_until(lambda: len(list_bodies()) > 1, "the guess is sent again")
     await network.restore()
     await expect(ana.page.locator("output")).to_contain_text("%")
+    await ana.page.clock.run_for(_NOTICE_MS)
     await expect(ana.page.locator("#notice")).to_be_hidden()
     assert len(set(list_bodies())) == (await room.round()).guess_count == 1
 
@@ -146,6 +149,7 @@ async def test_responses_of_a_proxy_are_shown_as_a_lost_connection_and_retried(
     address: str, browser: Browser, status: int, body: str
 ) -> None:
     ana = await MiniAppPlayer.open(browser, address)
+    await ana.page.clock.install()
     await ana.page.route("**/page/*", lambda route: route.fulfill(status=status, body=body))
     await ana.page.evaluate("dispatchEvent(new Event('online'))")
     await expect(ana.page.locator("#notice")).to_have_text("Reconnecting …")
@@ -153,5 +157,6 @@ async def test_responses_of_a_proxy_are_shown_as_a_lost_connection_and_retried(
     await ana.see("It may not have arrived")
     await ana.page.unroute_all()
     await expect(ana.page.locator("output")).to_contain_text("%")
+    await ana.page.clock.run_for(_NOTICE_MS)
     await expect(ana.page.locator("#notice")).to_be_hidden()
     assert ana.errors == []

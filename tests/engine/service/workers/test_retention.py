@@ -1,7 +1,7 @@
 """A chat stores a bounded number of guesses and rounds, and its totals don't change."""
 
 from copy import replace
-from itertools import cycle, islice
+from itertools import batched, cycle, islice
 
 import pytest
 from sqlalchemy import select
@@ -32,9 +32,11 @@ async def trim(services: Services) -> None:
 
 
 async def flood(room: Room, count: int, account: Account = BEN) -> None:
-    for text in islice(cycle([await room.wrong(number) for number in range(7)]), count):
-        await room.post(text, account)
-        await score_all(room.services)
+    texts = islice(cycle([await room.wrong(number) for number in range(7)]), count)
+    for batch in batched(texts, 15, strict=False):
+        for text in batch:
+            await room.post(text, account)
+        assert await score_all(room.services) == len(batch)
 
 
 async def list_job_ids(services: Services) -> list[str]:
