@@ -30,6 +30,7 @@ _STORY = (
 )
 
 
+@pytest.mark.long
 async def test_tour_prints_plain_text_and_exits(tmp_path: Path) -> None:
     async with start_demo(tmp_path, "--tour") as tour:
         await tour.wait_for_bot()

@@ -6,15 +6,17 @@ from typing import Any, Final
 import pytest
 
 _LEFT_OUT: Final = pytest.StashKey[int]()
+_COSTLY_SERVERS: Final = ("postgres", "program_server", "shared_browser")
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Start with the slow tests, so that the run does not end by waiting for one.
+    """Start with the slow and long tests, so that the run does not end by waiting for one.
 
     Tests that need a costly server stay together, so that fewer processes have to start it.
     """
-    items.sort(key=_needs_costly_server, reverse=True)
+    items.sort(key=_name_costly_server, reverse=True)
+    items.sort(key=_is_long, reverse=True)
     items.sort(key=_is_slow, reverse=True)
 
 
@@ -46,7 +48,13 @@ def _is_slow(item: pytest.Item) -> bool:
     return item.get_closest_marker("slow") is not None
 
 
-def _needs_costly_server(item: pytest.Item) -> bool:
-    """Whether a test uses PostgreSQL or the CLI fork server, which take seconds to start."""
+def _is_long(item: pytest.Item) -> bool:
+    return item.get_closest_marker("long") is not None
+
+
+def _name_costly_server(item: pytest.Item) -> str:
+    """Return the fixture of a test that takes seconds to start, or "" if it has none."""
+    if "postgres" in item.name:  # a parameter, whose fixture is requested at run time
+        return "postgres"
     fixtures = getattr(item, "fixturenames", ())
-    return "program_server" in fixtures or "postgres" in fixtures or "postgres" in item.name
+    return next((name for name in _COSTLY_SERVERS if name in fixtures), "")
