@@ -48,7 +48,9 @@ async def test_no_wake_up_is_lost_between_claims(lanes: Lanes) -> None:
             await asyncio.sleep(0)
         await lanes.enqueue(room(1), job(number), b"")
         async with asyncio.timeout(TIMEOUT_S):
-            await lanes.complete([await taker])
+            taken = await taker
+        assert taken.id == job(number)
+        await lanes.complete([taken])
 
 
 async def test_wait_ends_when_a_delay_or_hold_expires(lanes: Lanes) -> None:

@@ -94,6 +94,8 @@ async def test_database_owner_can_migrate_without_superuser_rights(
     name = make_url(database_url).database
     postgres.execute(f"CREATE ROLE {name} LOGIN; ALTER DATABASE {name} OWNER TO {name}")
     await start(database_url.replace("postgres@", f"{name}@"))
+    owner = postgres.execute("SELECT tableowner FROM pg_tables WHERE tablename = 'rooms'", name)
+    assert owner == name
 
 
 @on_empty_postgres

@@ -213,6 +213,7 @@ async def test_no_proxy_variable_bypasses_the_proxy(
     monkeypatch.setenv("ALL_PROXY", "socks5://127.0.0.1:1")
     monkeypatch.setenv("NO_PROXY", "example.org, 127.0.0.1")
     await call_get_me(telegram)
+    assert telegram.calls["getMe", 200] > 0
 
 
 @pytest.mark.parametrize(
