@@ -220,6 +220,13 @@ async def test_audit_finds_and_repairs_manual_edits(lanes: Lanes, redis: Redis) 
     assert sum([len(await lanes.claim(5, 60_000)) for _ in range(10)]) == 26
 
 
+async def test_audit_finds_damaged_keys_among_many_others(lanes: Lanes, redis: Redis) -> None:
+    await redis.mset({f"unrelated:{number}": "" for number in range(5_000)})
+    await redis.mset({f"{BASE}g:{room(number)}:turns": "foreign" for number in range(20)})
+    assert len(await lanes.audit(repair=True)) == 20
+    assert await lanes.audit() == []
+
+
 async def test_default_ceiling_set_by_workers_applies_in_all_processes(redis: Redis) -> None:
     workers = Lanes(redis, "cm", job_kind="JOB", ceiling=2)
     shell = Lanes(redis, "cm", job_kind="JOB", ceiling=9)
