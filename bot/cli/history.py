@@ -1,7 +1,7 @@
 """The ``history`` command, which prints the audit log of operator actions."""
 
 from dataclasses import asdict
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 from bot.cli.servers import AsJson, print_result, run_on_servers
 from bot.cli.targets import ROOM_ARGUMENT, find_room_id
@@ -24,25 +24,16 @@ def history(
 
     entries = run_on_servers(read)
     entries.reverse()
-    data = [_serialize_entry(entry) for entry in entries]
+    data = [asdict(entry) for entry in entries]
     lines = [_format_entry(entry) for entry in entries]
     print_result(data, lines or ["No operator actions recorded."], as_json=as_json)
-
-
-def _serialize_entry(entry: HistoryEntry) -> dict[str, Any]:
-    data = asdict(entry)
-    # Scripts depend on these JSON keys, so they differ from the attribute names.
-    action = data["action"]
-    action["verb"] = action.pop("action_type")
-    action["player"] = action.pop("player_id")
-    return data
 
 
 def _format_entry(entry: HistoryEntry) -> str:
     action = entry.action
     operator = f"{entry.operator.name} ({entry.operator.tool})"
-    command = f"{action.action_type} {action.target}"
-    if action.player_id is not None:
-        command += f" {action.player_id}"
+    command = f"{action.verb} {action.target}"
+    if action.player is not None:
+        command += f" {action.player}"
     change = f"{format_values(action.before)} -> {format_values(action.after)}"
     return f"{format_time(entry.at_ms)}  {operator}  {command}  {change}"

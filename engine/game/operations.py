@@ -49,14 +49,15 @@ class Action:
     """A change made by an operator, with the old and new values.
 
     ``target`` is a room ID, ``plan NAME``, ``all rooms`` or a description of console login links.
-    ``player_id`` is set if a drain was limited to one player's guesses.
+    ``player`` is set if a drain was limited to one player's guesses. The field names are the keys
+    in ``codemojex history --json``.
     """
 
-    action_type: ActionType
     target: str
     before: Values
     after: Values
-    player_id: PlayerId | None = None
+    verb: ActionType
+    player: PlayerId | None = None
 
 
 @dataclass(frozen=True, slots=True)

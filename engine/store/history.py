@@ -23,9 +23,9 @@ async def save_action(
         "at_ms": at_ms,
         "operator": operator.name,
         "tool": operator.tool,
-        "action_type": action.action_type.value,
+        "action_type": action.verb.value,
         "target": action.target,
-        "player_id": action.player_id,
+        "player_id": action.player,
         "before": json.dumps(action.before),
         "after": json.dumps(action.after),
     }
@@ -81,6 +81,6 @@ async def has_action_since(sql: Connection, targets: list[str], since_ms: int) -
 def _build_entry(row: sa.Row[Any]) -> HistoryEntry:
     before = json.loads(row.before)
     after = json.loads(row.after)
-    action = Action(ActionType(row.action_type), row.target, before, after, row.player_id)
+    action = Action(row.target, before, after, ActionType(row.action_type), row.player_id)
     operator = Operator(row.operator, row.tool)
     return HistoryEntry(row.id, row.at_ms, operator, action, row.title, row.thread_id)

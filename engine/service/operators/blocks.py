@@ -29,12 +29,8 @@ async def set_block(
         room = await rooms.lock_at(work.sql, location, services.ids.mint)
         if not await blocks.save(work.sql, room.tg_chat_id, is_blocked=is_blocked):
             return False
-        action = Action(
-            ActionType.BLOCK if is_blocked else ActionType.UNBLOCK,
-            room.id,
-            before={"blocked": not is_blocked},
-            after={"blocked": is_blocked},
-        )
+        verb = ActionType.BLOCK if is_blocked else ActionType.UNBLOCK
+        action = Action(room.id, {"blocked": not is_blocked}, {"blocked": is_blocked}, verb)
         await actions.record(work, operator, action)
         is_placeholder = room.title == UNKNOWN_TITLE and not is_blocked
         is_deleted = is_placeholder and await blocks.delete_unused_chat(work.sql, room.chat_id)

@@ -81,7 +81,7 @@ async def delete(services: Services, operator: Operator, drain: Drain) -> JobCou
 def _describe(drain: Drain, room_id: RoomId, label: str, selection: _Selection) -> Action:
     before = {label: len(selection.job_ids) + selection.later_count}
     after = {label: selection.later_count}
-    return Action(ActionType.DRAIN, room_id, before, after, drain.player_id)
+    return Action(room_id, before, after, ActionType.DRAIN, drain.player_id)
 
 
 async def _select_jobs(services: Services, drain: Drain) -> AsyncIterator[_RoomJobs]:

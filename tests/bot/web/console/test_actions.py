@@ -43,8 +43,8 @@ async def test_drain_keeps_what_arrives_after_its_confirmation_was_shown(
     assert await confirm(client, form) == "Nothing was changed.", "it was submitted twice"
     assert (await count_waiting(services, room_id), await services.updates.count_jobs()) == (1, 5)
     assert await list_console_actions(services) == [
-        Action(ActionType.DRAIN, room_id, {"updates": 7}, {"updates": 5}),
-        Action(ActionType.DRAIN, room_id, {"waiting": 4}, {"waiting": 1}),
+        Action(room_id, {"updates": 7}, {"updates": 5}, ActionType.DRAIN),
+        Action(room_id, {"waiting": 4}, {"waiting": 1}, ActionType.DRAIN),
     ]
 
 
