@@ -8,10 +8,10 @@ from typing import Final
 from starlette.exceptions import HTTPException
 
 from bot.web.console.queries import ActionForm, ActionQuery, ActionResult
-from engine.game.model import LIMITS, Room
-from engine.game.operations import ActionType, Operator, Values
+from engine.game.model import Room
+from engine.game.operations import ActionType, Operator
 from engine.ids import RoomId
-from engine.service.core import directory, limits
+from engine.service.core import directory
 from engine.service.core.context import Services
 from engine.service.operators import actions, blocks, drains, overview, status
 from engine.service.operators.cutoff import Cutoff
@@ -124,12 +124,9 @@ async def run_action(services: Services, operator: Operator, form: ActionForm) -
             rooms = await _read_remaining_rooms(services, form.room_ids)
             drain = drains.Drain(rooms, form.player_id, _read_cutoff(services, form))
             count, updates = await drains.delete(services, operator, drain)
-        case ActionType.REDRIVE:
+        case ActionType.REDRIVE | ActionType.DELETE_DEAD as verb:
             cutoff = _read_cutoff(services, form)
-            count = await actions.redrive(services, operator, form.room_ids, cutoff)
-        case ActionType.DELETE_DEAD:
-            cutoff = _read_cutoff(services, form)
-            count = await actions.delete_dead(services, operator, form.room_ids, cutoff)
+            count = await actions.resolve_dead(services, operator, verb, form.room_ids, cutoff)
     return ActionResult(done=form.action_type, count=count, updates=updates)
 
 
@@ -148,14 +145,8 @@ def _read_cutoff(services: Services, form: ActionForm) -> Cutoff:
     return cutoff
 
 
-def _read_changes(form: ActionForm) -> Values:
-    changes: dict[str, int | str | None] = {}
-    for limit in LIMITS:
-        text = getattr(form, limit)
-        if text:
-            changes[limit] = limits.parse_limit(text)
-    if form.plan:
-        changes["plan"] = None if form.plan == "none" else form.plan
+def _read_changes(form: ActionForm) -> actions.Changes:
+    changes = actions.parse_changes(form.model_dump(exclude_defaults=True))  # skips blank fields
     if not changes:
         raise HTTPException(
             400, "All fields are empty. Go back and enter a limit or choose a plan."
