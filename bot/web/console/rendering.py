@@ -6,17 +6,7 @@ from functools import cache
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
 
-from bot.texts.operators import (
-    describe_jobs,
-    describe_stray,
-    describe_totals,
-    format_age,
-    format_count,
-    format_time,
-    format_title,
-    format_topic,
-    format_values,
-)
+from bot.texts import operators
 from bot.web.console.trends import WINDOW_S, Point
 from bot.web.logo import LOGO_URL
 from engine.game.model import LIMITS
@@ -53,22 +43,20 @@ def load_templates() -> Environment:
         auto_reload=False,
     )
     templates.filters.update(
-        age=format_age,
-        time=format_time,
-        chat_title=format_title,
-        topic=format_topic,
-        jobs=describe_jobs,
-        stray=describe_stray,
-        values=format_values,
+        age=operators.format_age,
+        time=operators.format_time,
+        chat_title=operators.format_title,
+        topic=operators.format_topic,
+        jobs=operators.describe_jobs,
+        stray=operators.describe_stray,
+        values=operators.format_values,
         number="{:,}".format,
         percent="{:.1%}".format,
-        counted=format_count,
-        totals=describe_totals,
+        counted=operators.format_count,
+        totals=operators.describe_totals,
         place_points=place_points,
     )
-    templates.globals["SCORING_BATCH"] = SCORING_BATCH
-    templates.globals["LIMITS"] = LIMITS
-    templates.globals["LOGO_URL"] = LOGO_URL
+    templates.globals.update(SCORING_BATCH=SCORING_BATCH, LIMITS=LIMITS, LOGO_URL=LOGO_URL)
     for name in templates.list_templates(["html"]):  # an upgrade may replace the files later
         templates.get_template(name)
     return templates
