@@ -14,12 +14,13 @@ from typing import NamedTuple
 from engine.game.model import Room
 from engine.game.operations import Action, ActionType, Operator
 from engine.ids import PlayerId, RoomId
-from engine.lanes import Lanes, Record, State
+from engine.lanes import Lanes, Record
 from engine.service.core import updates
 from engine.service.core.context import Services
 from engine.service.core.work import unit_of_work
 from engine.service.operators.actions import record
 from engine.service.operators.cutoff import Cutoff
+from engine.service.operators.status import list_queued_guesses
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,13 +101,7 @@ async def _select_jobs(services: Services, drain: Drain) -> AsyncIterator[_RoomJ
         updates_by_topic = updates.group_by_topic(queued)
         for room in rooms:
             guess_queue = services.guesses.of(room.id)
-            guesses = await _list_guesses(guess_queue, room.id, drain.player_id)
+            all_guesses = await list_queued_guesses(services, room.id, sys.maxsize)
+            guesses = [job for job in all_guesses if drain.player_id in {None, job.lane}]
             own_updates = select(update_queue, updates_by_topic[room.thread_id])
             yield _RoomJobs(room.id, select(guess_queue, guesses), own_updates)
-
-
-async def _list_guesses(lanes: Lanes, room_id: RoomId, player_id: PlayerId | None) -> list[Record]:
-    guesses = []
-    for state in (State.WAITING, State.SCHEDULED):
-        guesses += await lanes.inspector.browse(state, room_id, sys.maxsize)
-    return [job for job in guesses if player_id in {None, job.lane}]
