@@ -8,7 +8,7 @@ import asyncio
 import json
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
 from weakref import WeakValueDictionary
@@ -25,13 +25,8 @@ from engine.service.core.context import Services
 from engine.service.core.errors import describe_error, is_server_error, log_error
 from engine.service.core.tasks import cancel_on_stop
 from engine.service.core.work import ALL_ROOMS
-from engine.service.play.miniapp_views import (
-    RoomView,
-    add_earlier_guesses,
-    add_own_guesses,
-    read_result_view,
-    read_room_view,
-)
+from engine.service.play import miniapp_views
+from engine.service.play.miniapp_views import RoomView
 
 _MIN_INTERVAL_S: Final = 0.25
 _MAX_INTERVAL_S: Final = 2.0
@@ -129,20 +124,12 @@ class _WatchedRoom:
 
     def _build_view(self, skipped: int) -> RoomView:
         assert self.view is not None  # noqa: S101 - readers are woken once the room was read
-        if self.view.round is None:
-            return self.view
-        news = tuple(self.guesses[skipped:])
-        return replace(self.view, round=replace(self.view.round, guesses=news))
+        return self.view.with_guesses(self.guesses[skipped:])
 
 
 def _encode(view: RoomView) -> bytes:
-    return json.dumps(view, separators=(",", ":"), default=_list_fields).encode()
-
-
-def _list_fields(view: Any) -> dict[str, Any]:
-    """Return the fields of a dataclass by name, without copying their values."""
     # ``dataclasses.asdict`` deep-copies each guess, which is slower than loading it.
-    return {each.name: getattr(view, each.name) for each in fields(view)}
+    return json.dumps(view, separators=(",", ":"), default=vars).encode()
 
 
 class RoomFeed:
@@ -154,7 +141,9 @@ class RoomFeed:
         self._awaited = WeakValueDictionary[RequestId, asyncio.Future[list[Any]]]()
         self._is_closed = False
         # All clients of a room may miss the same result.
-        self._read_result = alru_cache(ttl=_MIN_INTERVAL_S)(partial(read_result_view, services))
+        self._read_result = alru_cache(ttl=_MIN_INTERVAL_S)(
+            partial(miniapp_views.read_result_view, services)
+        )
 
     async def run(self, stop: asyncio.Event) -> None:
         """Listen until ``stop`` is set, then close all streams so the server can shut down."""
@@ -284,7 +273,7 @@ class RoomFeed:
         if not room.lacks_guesses_for(reader):
             return room.take_update_for(reader)
         view = room.take_view_for(reader)
-        own_view = await add_own_guesses(self._services, view, reader.player_id)
+        own_view = await miniapp_views.add_own_guesses(self._services, view, reader.player_id)
         return _encode(own_view)
 
     def _to_event(self, state: bytes) -> bytes:
@@ -298,9 +287,11 @@ class RoomFeed:
             room.changed.clear()
             began_at = time.monotonic()
             try:
-                view = await read_room_view(self._services, room_id)
+                view = await miniapp_views.read_room_view(self._services, room_id)
                 if view.round is not None and view.round.id == room.round_id:
-                    view = await add_earlier_guesses(self._services, view, room.guesses)
+                    view = await miniapp_views.add_earlier_guesses(
+                        self._services, view, room.guesses
+                    )
             except Exception as error:  # noqa: BLE001 - the readers wait for the next attempt
                 log_error(error, "room_not_read", "miniapp_unavailable")
                 room.changed.set()
