@@ -44,14 +44,13 @@ def run_until_signal[T](main: Callable[[asyncio.Event], Coroutine[Any, Any, T]])
         return await main(stop)
 
     tune_interpreter()
-    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        return runner.run(with_signals())
+    return asyncio.run(with_signals(), loop_factory=uvloop.new_event_loop)
 
 
 def tune_interpreter() -> None:
     """Configure garbage collection and the GIL. Call this after importing the application."""
-    # Exclude imported modules from garbage collection. Under load, rescanning them took a seventh
-    # of the run time and caused pauses of up to 250 ms.
+    # Exclude imported modules from garbage collection. Under load, rescanning them takes a seventh
+    # of the run time and causes pauses of up to 250 ms.
     gc.freeze()
     gc.set_threshold(20_000)
     # Shorten the GIL switch interval. The SQLite thread acquires the GIL several times per commit,
