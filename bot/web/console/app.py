@@ -77,13 +77,12 @@ class Console:
         self._requests = Quota(_REQUEST_RATE, services.metrics, ExceededLimit.CONSOLE_RATE)
         self._streams = EventStreams(services.metrics)
         self._files = AssetFolder(Path(__file__).parent / "static")
-        self._sign_in_page = self._render("enter.html")
         self._render_problem_once = lru_cache(maxsize=64)(self._render_problem)
         self.trends = Trends(services)
         views = Views(services, settings.default_limits, self.trends, ActivityCache(services))
         self._views = views
         routes = [
-            Route("/enter", self._show_sign_in),
+            Route("/enter", HTMLResponse(self._render("enter.html")), methods=["GET"]),
             Route("/session", self._open_session),
             Route("/", partial(self._show, "rooms.html", views.read_rooms)),
             Route("/rooms-stream", partial(self._stream, "rooms_live.html", views.read_rooms)),
@@ -133,9 +132,6 @@ class Console:
 
     async def _send_file(self, request: Request) -> Response:
         return self._files.respond(request, {})
-
-    async def _show_sign_in(self, _request: Request) -> Response:
-        return HTMLResponse(self._sign_in_page)
 
     async def _open_session(self, request: Request) -> Response:
         """Exchange a sign-in token for a session cookie.
