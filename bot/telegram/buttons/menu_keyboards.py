@@ -76,25 +76,23 @@ def _build_page(
         case Setting.ZONE:
             return arrange(_build_time_buttons(view.now_ms), 4)
         case Setting.DIGEST:
-            current = OFF if view.digest_hour is None else str(view.digest_hour)
+            current = OFF if view.chat.digest_hour is None else str(view.chat.digest_hour)
             labels = {str(hour): f"{hour}:00" for hour in range(24)}
             hours = _build_choices(setting, labels, current)
             no_digest = _build_choices(setting, {OFF: text("button_no_digest")}, current)
             return [*arrange(hours, 4), no_digest]
         case Setting.SIZE:
             labels = {name: settings_menu.render_size(translator, name) for name in rules.SIZES}
-            current = view.default_size or OFF
+            current = view.chat.default_size or OFF
             last_size = _build_choices(setting, {OFF: text("button_last_size")}, current)
             return [_build_choices(setting, labels, current), last_size]
         case Setting.STARTERS:
             labels = {OFF: text("button_everybody"), ON: text("button_only_admins")}
-            return [_build_choices(setting, labels, ON if view.only_admins_start else OFF)]
+            return [_build_choices(setting, labels, ON if view.chat.only_admins_start else OFF)]
         case Setting.TOPIC:
             labels = {OFF: text("button_all_topics"), ON: text("button_this_topic")}
             values_by_thread = {None: OFF, view.location.thread_id: ON}
-            ticked = values_by_thread.get(
-                view.only_thread_id
-            )  # None if the game is in another topic
+            ticked = values_by_thread.get(view.chat.only_thread_id)  # None for another topic
             return arrange(_build_choices(setting, labels, ticked), 1)
         case Setting.IGNORE | Setting.UNIGNORE:
             players = _build_choices(setting, _label_players(setting, view))

@@ -15,10 +15,11 @@ from bot.texts.translator import Translator
 from engine.game.model import Account, ChatLocation
 from engine.game.settings import Choice, MenuPage, Setting
 from engine.game.zones import list_zones
-from engine.ids import PlayerId
+from engine.ids import ChatId, PlayerId
 from engine.service.admin.pause import PauseView
 from engine.service.admin.settings import SettingsView
 from engine.store.bans import IgnoredPlayer, hash_account
+from engine.store.rooms import ChatSettings
 from engine.store.rounds import RoundPlayer
 from testbed.fake_telegram.text import parse_html
 from tests.bot.texts.boards import MAX_LINE
@@ -60,10 +61,15 @@ def test_every_menu_option_is_reachable_and_fits_a_small_phone(language: str) ->
         now_ms=JULY_MS,
         pause=PauseView(by_operator=False, name="<Ana>", ends_ms=JULY_MS),
         time_zone="America/Detroit",
-        digest_hour=9,
-        default_size="normal",
-        only_admins_start=True,
-        only_thread_id=7,
+        chat=ChatSettings(
+            ChatId("CHT00000000001"),
+            "America/Detroit",
+            digest_hour=9,
+            default_size="normal",
+            only_admins_start=True,
+            only_thread_id=7,
+            is_forum_paused=False,
+        ),
         ignored=tuple(IgnoredPlayer(hash_account(number), f"T{number}") for number in range(40)),
         players=(RoundPlayer(PlayerId("PLR00000000001"), Account(1, "Ben"), 3),),
     )
