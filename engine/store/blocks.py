@@ -5,16 +5,9 @@ from typing import Final
 import sqlalchemy as sa
 
 from engine.ids import ChatId
-from engine.store import rooms, tables
+from engine.store import privacy, rooms, tables
 from engine.store.statements import Connection
-from engine.store.tables import (
-    bans,
-    chats,
-    daily_members,
-    former_chats,
-    group_results,
-    outbox_messages,
-)
+from engine.store.tables import bans, chats, daily_members, former_chats, group_results
 
 _SELECT_BLOCKED: Final = (
     sa.select(chats.c.tg_chat_id, former_chats.c.tg_chat_id.label("former_tg_chat_id"))
@@ -59,7 +52,5 @@ async def delete_unused_chat(sql: Connection, chat_id: ChatId) -> bool:
         in_chat = query.where(query.selected_columns.chat_id == chat_id)
         if (await sql.execute(in_chat.limit(1))).first():
             return False
-    for table in (outbox_messages, former_chats, tables.rooms):
-        await sql.execute(sa.delete(table).where(table.c.chat_id == chat_id))
-    await sql.execute(sa.delete(chats).where(chats.c.id == chat_id))
+    await privacy.delete_chat(sql, chat_id)
     return True
