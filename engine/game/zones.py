@@ -41,12 +41,6 @@ class Zone(NamedTuple):
     is_whole_country: bool
 
 
-class _CountryOffsets(NamedTuple):
-    country: str
-    january: timedelta | None
-    july: timedelta | None
-
-
 def find_offset_minutes(info: ZoneInfo, time_ms: int) -> int:
     """Return the UTC offset of a time zone in minutes, normalized to the range 0 to 1439."""
     offset = datetime.fromtimestamp(time_ms / 1_000, info).utcoffset() or timedelta()
@@ -67,17 +61,15 @@ def list_zones(now_ms: int) -> tuple[Zone, ...]:
 def _list_zones_of_year(year: int) -> tuple[Zone, ...]:
     january = datetime(year, 1, 15, tzinfo=UTC)
     july = datetime(year, 7, 15, tzinfo=UTC)
-    first_zones: dict[_CountryOffsets, ZoneInfo] = {}
+    first_zones: dict[tuple[str, object], ZoneInfo] = {}
     for country, name in _read_zone_table():
         info = load_zone(name)
-        january_offset = january.astimezone(info).utcoffset()
-        july_offset = july.astimezone(info).utcoffset()
-        offsets = _CountryOffsets(country, january=january_offset, july=july_offset)
-        first_zones.setdefault(offsets, info)
-    zone_counts = Counter(offsets.country for offsets in first_zones)
+        offsets = january.astimezone(info).utcoffset(), july.astimezone(info).utcoffset()
+        first_zones.setdefault((country, offsets), info)
+    zone_counts = Counter(country for country, _ in first_zones)
     return tuple(
-        Zone(info, offsets.country, is_whole_country=zone_counts[offsets.country] == 1)
-        for offsets, info in first_zones.items()
+        Zone(info, country, is_whole_country=zone_counts[country] == 1)
+        for (country, _), info in first_zones.items()
     )
 
 
