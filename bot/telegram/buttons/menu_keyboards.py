@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import Final, assert_never
+from typing import Final
 
 from telegram.constants import KeyboardButtonStyle
 
@@ -97,8 +97,6 @@ def _build_page(
         case Setting.IGNORE | Setting.UNIGNORE:
             players = _build_choices(setting, _label_players(setting, view))
             return _paginate(players, page, _label_by_numbers)
-        case _:
-            assert_never(setting)
 
 
 def _label_players(setting: Setting, view: SettingsView) -> dict[str, str]:
