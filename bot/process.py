@@ -22,7 +22,6 @@ from bot.telegram.client.api import open_bot
 from bot.telegram.client.profile import BotProfile
 from bot.telegram.client.telegram_client import TelegramClient
 from bot.telegram.inbound.handling.worker import UpdateWorker
-from bot.telegram.inbound.receiving.blocklist import Blocklist
 from bot.telegram.inbound.receiving.leaving import GroupLeaver
 from bot.telegram.inbound.receiving.polling import Poller
 from bot.telegram.inbound.receiving.update_mode import UpdateMode
@@ -87,7 +86,7 @@ async def serve_telegram(
             process.add_worker()
         if is_bot:
             typer.echo(f"Update mode: {settings.update_mode}.")
-            await process.blocklist.refresh()
+            await process.inbox.blocklist.refresh()
             await process.inbox.watermark.start()
             process.add_bot(update_mode)
         health = Health(
@@ -137,7 +136,6 @@ class _Process:
         self._client = TelegramClient(services, telegram, settings.calls_per_second)
         self._router = Router(services, self._client, settings.redis_replicas)
         self.inbox = Inbox(services, self._router, self._is_outage)
-        self.blocklist = Blocklist(services)
         self._workers: WorkerPool | None = None
         self._updates: UpdateWorker | None = None
         self.poller: Poller | None = None
@@ -172,7 +170,7 @@ class _Process:
         if settings.public_url:
             # A polling process accepts webhook requests too, because a load balancer sends it some
             # while the update mode is being changed.
-            self.webhook = Webhook(*receiving, drop_blocked=self.blocklist.drop_blocked)
+            self.webhook = Webhook(*receiving)
             access = TelegramAccess(services, client, settings.signing_key)
             miniapp = MiniApp(services, GuessIntake(services), access, settings.signing_key)
             self.miniapp = miniapp.app
@@ -181,12 +179,12 @@ class _Process:
         if self.webhook is not None and settings.update_mode == "webhook":
             self.parts.append(self.webhook)
         else:
-            self.poller = Poller(*receiving, drop_blocked=self.blocklist.drop_blocked)
+            self.poller = Poller(*receiving)
             self.parts.append(self.poller)
         is_flooding = self.poller.is_flooding if self.poller else lambda _: False
         self._updates = UpdateWorker(services, client, self._router, is_flooding)
-        leaver = GroupLeaver(services, client.bot, self.blocklist)
-        self.parts += [BotProfile(client.bot), self._updates, self.blocklist, leaver]
+        leaver = GroupLeaver(services, client.bot, self.inbox.blocklist)
+        self.parts += [BotProfile(client.bot), self._updates, self.inbox.blocklist, leaver]
 
     def _is_outage(self) -> bool:
         return self._updates is not None and self._updates.is_outage

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from bot.telegram.inbound.receiving.blocklist import Blocklist
 from bot.telegram.inbound.receiving.shedding import Shedder
+from bot.telegram.inbound.routing.blocklist import Blocklist
 from engine.game.model import ChatLocation
 from engine.game.operations import RoomFilter
 from engine.ids import UPDATE

@@ -3,7 +3,7 @@
 import pytest
 
 from bot.telegram.client.api import Json
-from bot.telegram.inbound.receiving.blocklist import Blocklist
+from bot.telegram.inbound.routing.blocklist import Blocklist
 from engine.game.messages import Reason, Rejection
 from engine.service.core.chats import move_chat
 from engine.service.core.context import Services
@@ -24,8 +24,8 @@ pytestmark = pytest.mark.usefixtures("no_chat_limits")
 
 @pytest.fixture(autouse=True)
 def quick_checks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bot.telegram.inbound.receiving.blocklist._INTERVAL_S", 0.02)
-    monkeypatch.setattr("bot.telegram.inbound.receiving.blocklist._IDLE_INTERVAL_S", 0.02)
+    monkeypatch.setattr("bot.telegram.inbound.routing.blocklist._INTERVAL_S", 0.02)
+    monkeypatch.setattr("bot.telegram.inbound.routing.blocklist._IDLE_INTERVAL_S", 0.02)
     monkeypatch.setattr("bot.telegram.inbound.receiving.leaving._INTERVAL_S", 0.02)
 
 

@@ -14,7 +14,7 @@ from telegram.error import BadRequest, ChatMigrated, Forbidden
 
 from bot.telegram.client.api import is_supergroup
 from bot.telegram.client.retries import attempt_call, retry_telegram
-from bot.telegram.inbound.receiving.blocklist import Blocklist
+from bot.telegram.inbound.routing.blocklist import Blocklist
 from engine.service.core import chats, tasks, updates
 from engine.service.core.context import Services
 from engine.service.operators import blocks

@@ -15,7 +15,6 @@ from bot.settings import Settings
 from bot.telegram.client.api import Json
 from bot.telegram.client.retries import retry_telegram
 from bot.telegram.inbound.parsing.sanitizer import ALLOWED_UPDATES, sanitize_update
-from bot.telegram.inbound.receiving.blocklist import UpdateFilter
 from bot.telegram.inbound.receiving.lost_presses import LostPresses
 from bot.telegram.inbound.receiving.poll_size import PollSize
 from bot.telegram.inbound.receiving.poller_election import PollerElection, PollerState
@@ -65,16 +64,8 @@ class Poller:
     """
 
     def __init__(
-        self,
-        settings: Settings,
-        services: Services,
-        bot: Bot,
-        inbox: Inbox,
-        mode: UpdateMode,
-        *,
-        drop_blocked: UpdateFilter = list,
+        self, settings: Settings, services: Services, bot: Bot, inbox: Inbox, mode: UpdateMode
     ) -> None:
-        self._drop_blocked = drop_blocked
         self._watermark = inbox.watermark
         self._clock = services.clock
         self._bot = bot
@@ -149,7 +140,7 @@ class Poller:
         now_ms = self._clock.now_ms()
         answered_ms = min(now_ms, asked_ms + _POLL_S * 1_000)  # this process may have stalled since
         progress = _Progress(answered_ms, is_caught_up=len(updates) < limit)
-        allowed = self._drop_blocked(updates)
+        allowed = self._inbox.blocklist.drop_blocked(updates)
         limit -= len(updates) - len(allowed)  # a full poll must still count as full
         admitted = self._shedder.shed(allowed, now_ms, limit)
         full_polls = self._shedder.detector.full_polls

@@ -22,7 +22,6 @@ from bot.settings import Settings
 from bot.telegram.client.api import Json
 from bot.telegram.client.retries import attempt_call, retry_telegram
 from bot.telegram.inbound.parsing import sanitizer
-from bot.telegram.inbound.receiving.blocklist import UpdateFilter
 from bot.telegram.inbound.receiving.update_mode import UpdateMode
 from bot.telegram.inbound.routing.inbox import Inbox
 from engine.batcher import Batcher
@@ -59,16 +58,8 @@ class Webhook:
     """
 
     def __init__(
-        self,
-        settings: Settings,
-        services: Services,
-        bot: Bot,
-        inbox: Inbox,
-        mode: UpdateMode,
-        *,
-        drop_blocked: UpdateFilter = list,
+        self, settings: Settings, services: Services, bot: Bot, inbox: Inbox, mode: UpdateMode
     ) -> None:
-        self._drop_blocked = drop_blocked
         self._watermark = inbox.watermark
         self._update_mode = mode
         self._url = mode.urls.wanted
@@ -105,7 +96,7 @@ class Webhook:
             return Response(status_code=error.status_code, headers=_RETRY_AFTER)
         try:
             raw_update = json.loads(body)
-            if not self._drop_blocked([raw_update]):
+            if not self._inbox.blocklist.drop_blocked([raw_update]):
                 return Response()
             update = sanitizer.sanitize_update(raw_update, self._bot.username)
         except ValueError, AttributeError, RecursionError:  # not a JSON object

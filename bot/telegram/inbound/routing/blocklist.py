@@ -1,7 +1,6 @@
 """Drops the updates of groups that an operator has blocked."""
 
 import asyncio
-from collections.abc import Callable
 from typing import Final
 
 from bot.telegram.client.api import Json, is_supergroup
@@ -13,8 +12,6 @@ from engine.service.operators import blocks
 _INTERVAL_S: Final = 1
 _IDLE_INTERVAL_S: Final = 5
 """The interval while no group is blocked and no updates arrive."""
-
-UpdateFilter = Callable[[list[Json]], list[Json]]
 
 
 class Blocklist:
