@@ -151,7 +151,7 @@ class _Process:
         services = self._services
         signing_key = settings.signing_key if settings.public_url else None
         messenger = TelegramMessenger(services, self._client, signing_key)
-        self._workers = WorkerPool(services, messenger, check_messenger=self.reachability.check)
+        self._workers = WorkerPool(services, messenger)
         purger = Purger(
             services,
             is_redis_embedded=settings.redis_url is None,

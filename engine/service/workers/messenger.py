@@ -11,6 +11,9 @@ from engine.service.play.payload import GuessPayload
 class Messenger(Protocol):
     """Interface for sending chat messages, which keeps the engine independent of Telegram."""
 
+    def check_reachable(self) -> None:
+        """Raise a transient error if this process can't send. Does no I/O."""
+
     async def send(
         self, room: Room, open_round: Round | None, messages: Messages
     ) -> DeliveryResult:
