@@ -43,7 +43,7 @@ async def move_game_to_command(
         return
     if await access.is_ignored(services, request):
         return
-    if room is not None and await directory.read_open_round(services, room.id):
+    if await directory.read_open_round(services, request.location):
         if command.shows_board and known_post_id is not None:
             _reject_other_post(request, game_post_id)
         return

@@ -31,7 +31,7 @@ from bot.telegram.outbound import deletions
 from bot.texts.render import Renderer
 from engine.batcher import Batcher
 from engine.game.messages import RejectedError
-from engine.game.model import ChatLocation, Room, Round
+from engine.game.model import ChatLocation, Room
 from engine.game.settings import Choice, MenuPage
 from engine.ids import RoundId
 from engine.service.admin import access, languages
@@ -95,7 +95,7 @@ class PressHandler:
     async def _show_own_guesses(
         self, query: CallbackQuery, request: Request, renderer: Renderer, round_id: RoundId
     ) -> Toast:
-        round_ = await self._find_open_round(request)
+        round_ = await directory.read_open_round(self._services, request.location)
         is_over = round_ is None or round_.id != round_id
         await self._remove_old_board(query, request.location, is_over=is_over)
         if round_ is None or is_over:
@@ -122,7 +122,7 @@ class PressHandler:
             rules = await read_rules(self._services, request)
             return Toast(renderer.render_rules_toast(rules), may_follow_missed_score=False)
         if query.api_kwargs.get(IS_ON_BOARD):  # *Resume*, the only button of a paused board
-            is_over = await self._find_open_round(request) is None
+            is_over = await directory.read_open_round(self._services, request.location) is None
             await self._remove_old_board(query, request.location, is_over=is_over)
         command = find_command(text)
         if command is not None and isinstance(query.message, Message):
@@ -176,10 +176,6 @@ class PressHandler:
             )
             if membership is not Membership.NOT_MEMBER:
                 await join_group(self._services, request.location, account, request.received_ms)
-
-    async def _find_open_round(self, request: Request) -> Round | None:
-        playing = await directory.read_playing_room(self._services, request.location)
-        return playing[1] if playing else None
 
     async def _remove_old_board(
         self, query: CallbackQuery, location: ChatLocation, *, is_over: bool
