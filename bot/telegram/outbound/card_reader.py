@@ -148,9 +148,7 @@ def _select_players(
 def _list_mentions(room: Room, view: CardView) -> set[_Mention]:
     digest_solvers = view.digest.best if view.digest else ()
     mention = partial(_Mention, room.tg_chat_id, view.today.day)
-    mentions = set()
-    for solver in view.today.best:
-        mentions.add(mention(solver.player_id, is_in_digest=False))
+    mentions = {mention(solver.player_id, is_in_digest=False) for solver in view.today.best}
     for player in (*digest_solvers, *view.week_winners):
         mentions.add(mention(player.player_id, is_in_digest=True))
     return mentions

@@ -127,7 +127,7 @@ class Heartbeat:
         partitions: int = 1,
     ) -> None:
         self.record = HeartbeatRecord(roles.split())
-        self.list_events: Callable[[], list[ProcessEvent]] | None = None
+        self.list_events: Callable[[], list[ProcessEvent]] = list
         self._redis = redis
         self._clock = clock
         self._partitions = partitions
@@ -201,9 +201,7 @@ class Heartbeat:
         return bool(await write_even_if_full(self._redis, "SET", key, text, "PX", ttl_ms, *options))
 
     def _add_events(self, now_ms: int) -> None:
-        events = []
-        if self.list_events is not None:
-            events = self.list_events()
+        events = self.list_events()
         for outcome in _EVENT_MINUTES:
             count = self._metrics.count_updates(outcome)
             if count > self._reported_updates[outcome]:
@@ -215,10 +213,7 @@ class Heartbeat:
     def _add_scored(self) -> None:
         self._scored_by_beat.append(self._metrics.scored_by_room.copy())
         self._metrics.scored_by_room.clear()
-        scored: Counter[str] = Counter()
-        for counts in self._scored_by_beat:
-            scored.update(counts)
-        self.record.scored = scored
+        self.record.scored = sum(self._scored_by_beat, Counter[str]())
 
     def _add_rejections(self, now_ms: int) -> None:
         rejections = _keep_recent(self.record.rejections, now_ms)
