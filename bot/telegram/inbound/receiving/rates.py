@@ -55,9 +55,15 @@ class _Bucket:
 
 
 class TokenBuckets:
-    """Per-key token buckets."""
+    """Per-key token buckets.
 
-    def __init__(self, *, per_second: int, burst: int) -> None:
+    With ``min_tokens``, a rejected request costs a token too, down to that number. A key then gets
+    nothing until it slows down to the refill rate. Message dates have a resolution of one second,
+    so for them use ``-per_second``, or each refill would admit a burst.
+    """
+
+    def __init__(self, *, per_second: int, burst: int, min_tokens: int | None = None) -> None:
+        self._min_tokens = min_tokens
         self._per_second = per_second
         self._burst = burst
         self._buckets = LRUCache[Hashable, _Bucket](MAX_KEYS)
@@ -72,26 +78,9 @@ class TokenBuckets:
             earned = (time_ms - bucket.filled_ms) * self._per_second / 1_000
             bucket.tokens = min(bucket.tokens + earned, self._burst)
             bucket.filled_ms = time_ms
-        if bucket.tokens < 1:
-            return False
-        bucket.tokens -= 1
-        return True
-
-
-class PenaltyBuckets(TokenBuckets):
-    """Token buckets in which a rejected request costs a token too, down to ``min_tokens``.
-
-    A key then gets nothing until it slows down to the refill rate. Message dates have a resolution
-    of one second, so for them use ``-per_second``, or each refill would admit a burst.
-    """
-
-    def __init__(self, *, per_second: int, burst: int, min_tokens: int) -> None:
-        super().__init__(per_second=per_second, burst=burst)
-        self._min_tokens = min_tokens
-
-    def try_spend(self, key: Hashable, time_ms: int) -> bool:
-        if super().try_spend(key, time_ms):
+        if bucket.tokens >= 1:
+            bucket.tokens -= 1
             return True
-        bucket = self._buckets[key]
-        bucket.tokens = max(bucket.tokens - 1, self._min_tokens)
+        if self._min_tokens is not None:
+            bucket.tokens = max(bucket.tokens - 1, self._min_tokens)
         return False
