@@ -9,10 +9,9 @@ import os
 import re
 import shutil
 import zlib
-from dataclasses import dataclass
 from importlib.metadata import version
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile
 
 from bot.cli.progress import read_with_progress, show_progress
@@ -39,8 +38,7 @@ _READ_ERRORS: Final = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Unpacked:
+class Unpacked(NamedTuple):
     """The contents of an extracted backup.
 
     Attributes:

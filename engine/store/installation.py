@@ -1,8 +1,7 @@
 """Stores which installation a database belongs to."""
 
 import secrets
-from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 import sqlalchemy as sa
 
@@ -10,8 +9,7 @@ from engine.store.statements import Connection, insert_new
 from engine.store.tables import installation
 
 
-@dataclass(frozen=True, slots=True)
-class Installation:
+class Installation(NamedTuple):
     """Links a database and a Redis instance to one Telegram bot.
 
     ``id`` is randomly generated. ``tg_bot_id`` stays the same when the bot token is rotated.

@@ -2,8 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from starlette.exceptions import HTTPException
 
@@ -25,8 +24,7 @@ Each room needs its own transaction, and proxies typically time out after a minu
 """
 
 
-@dataclass(frozen=True, slots=True)
-class Target:
+class Target(NamedTuple):
     """A room affected by an action, with its waiting or dead-lettered guesses.
 
     ``room`` is None if it has been deleted. ``updates`` is only counted for a drain.

@@ -1,14 +1,12 @@
 """The moment of a confirmation, which limits an action to the jobs that the operator saw."""
 
-from dataclasses import dataclass
-from typing import Self
+from typing import NamedTuple, Self
 
 from engine.lanes import Lanes, Record, State
 from engine.service.core.context import Services
 
 
-@dataclass(frozen=True, slots=True)
-class Cutoff:
+class Cutoff(NamedTuple):
     """A moment on the clocks of all guess and update queues, which may be on different servers."""
 
     times_us: tuple[int, ...]

@@ -6,7 +6,6 @@ nothing that arrives after the confirmation was shown is deleted.
 
 import sys
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass
 from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
@@ -23,8 +22,7 @@ from engine.service.operators.cutoff import Cutoff
 from engine.service.operators.status import list_queued_guesses
 
 
-@dataclass(frozen=True, slots=True)
-class Drain:
+class Drain(NamedTuple):
     """What to delete: the jobs that were queued in ``rooms`` at ``cutoff``.
 
     With a ``player_id``, that is only the player's guesses. Otherwise it includes the updates from

@@ -18,13 +18,7 @@ from engine.game.model import ChatLocation
 from engine.game.request_id import Press
 from engine.ids import RoundId
 from engine.lanes import RedisClient
-from engine.lanes.server import (
-    COMMON_TAG,
-    Command,
-    Server,
-    read_script,
-    register_script,
-)
+from engine.lanes.server import COMMON_TAG, Command, Server, read_script, register_script
 from engine.retries import log_outage
 
 

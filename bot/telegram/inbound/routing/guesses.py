@@ -5,7 +5,6 @@ python-telegram-bot's parsing, which would multiply the CPU time per guess.
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
 from cachetools import TTLCache
@@ -108,7 +107,7 @@ class Guesses:
         for envelope, context in contexts.items():
             if context.round is None and envelope.tg_chat_id in self._former_tg_chat_ids:
                 location = ChatLocation(self._former_tg_chat_ids[envelope.tg_chat_id])
-                moved[envelope] = replace(context.request, location=location)
+                moved[envelope] = context.request._replace(location=location)
         found = await self._look_up(moved)
         return contexts | {each: old for each, old in found.items() if old.room is not None}
 

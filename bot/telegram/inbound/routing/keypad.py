@@ -5,7 +5,6 @@
 
 import asyncio
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 from bot.telegram.buttons import callback_data
@@ -65,10 +64,10 @@ class Tap(NamedTuple):
 
         A repeated guess gets the request ID of its first press, so that it counts only once.
         """
-        request = replace(context.request, has_missed_score=self.state.has_missed_score)
+        request = context.request._replace(has_missed_score=self.state.has_missed_score)
         if self.first_press_id is not None:
             first = Press(self.envelope.tg_sender_id, self.first_press_id)
-            request = replace(request, request_id=first.request_id, repeated_by=request.request_id)
+            request = request._replace(request_id=first.request_id, repeated_by=request.request_id)
         bans = set(context.bans) - {Ban.MUTED}
         if self._is_muted:
             bans.add(Ban.MUTED)

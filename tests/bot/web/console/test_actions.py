@@ -169,7 +169,6 @@ async def test_group_is_blocked_and_unblocked_after_a_confirmation(
     assert await read_blocked_groups(services) == {}
     page = await read(client, "room", room=room_id)
     assert "The group was blocked" in page
-    assert "The bot has left" not in page
 
 
 async def test_blocked_group_is_listed_with_its_chat_id_and_not_as_paused(

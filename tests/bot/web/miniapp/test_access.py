@@ -1,7 +1,7 @@
 """Session tokens of the Mini App."""
 
 import time
-from dataclasses import replace
+from copy import replace
 
 from bot.web.miniapp.access import Session
 from engine.ids import PlayerId, RoomId

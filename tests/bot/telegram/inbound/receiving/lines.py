@@ -16,6 +16,7 @@ from telegram.error import NetworkError, TimedOut
 from bot.telegram.client.api import CutResponseError, Json, NoResponseError
 from bot.telegram.inbound.receiving.polling import Poller
 from bot.telegram.inbound.receiving.polling_lock import LOCK_S
+from bot.telegram.inbound.routing.blocklist import Blocklist
 from engine.service.core.metrics import Metrics
 from engine.service.core.watermark import Watermark
 
@@ -192,6 +193,7 @@ async def _poll_all(line: Line, clock: _Clock, seed: int) -> dict[int, float]:
     )
     settings: Any = SimpleNamespace(redis_url="shared" if line.bots > 1 else None)
     recorder.watermark = Watermark(services)
+    recorder.blocklist = Blocklist(services)
     stop = asyncio.Event()
     async with asyncio.TaskGroup() as tasks:
         for _ in range(line.bots):
