@@ -18,9 +18,11 @@ BUSY, QUIET = -1, -2
 class RecordingBot:
     def __init__(self) -> None:
         self.press_ids: list[str] = []
+        self.texts: dict[str, str] = {}
 
     async def call_method(self, _method: str, fields: dict[str, Any]) -> None:
         self.press_ids.append(fields["callback_query_id"])
+        self.texts[fields["callback_query_id"]] = fields["text"]
 
 
 @pytest.fixture
@@ -87,3 +89,16 @@ async def test_backlog_keeps_only_the_newest_toasts_of_a_player(
         show(toasts, BUSY, Press(1, str(number)))
     await wait_until(lambda: "499" in bot.press_ids, "the newest press is answered")
     assert len(bot.press_ids) == 100
+
+
+async def test_delayed_score_shows_one_that_was_missed_after_its_press(
+    services: Services, toasts: Toasts, bot: RecordingBot
+) -> None:
+    now_ms = services.clock.now_ms()
+    first = Toast("10%", is_score=True, may_follow_missed_score=False)
+    toasts.show(QUIET, Press(1, "expired"), first, now_ms - 16_000)
+    key = redis_keys.missed_score(QUIET, 1)
+    await wait_until(lambda: services.redis.exists(key), "the score is saved")
+    toasts.show(QUIET, Press(1, "delayed"), first._replace(text="20%"), now_ms - 5_000)
+    await wait_until(lambda: "delayed" in bot.texts, "the press is answered")
+    assert bot.texts["delayed"] == "10%  ·  20%"
