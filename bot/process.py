@@ -119,7 +119,7 @@ async def serve_telegram(
 
 
 def may_have_miniapp(settings: Settings, *, is_bot: bool) -> bool:
-    """Return False if no Mini App is configured. Only bot processes need that setting."""
+    """Return False if no Mini App is configured. A worker can't tell, so it assumes one."""
     return settings.public_url is not None or not is_bot
 
 

@@ -50,8 +50,8 @@ async def _unblock(services: Services, group: str) -> None:
     location = await _find_group(services, group)
     name = targets.describe_group(location)
     blocked = await blocks.read_blocked_groups(services)
-    if location.tg_chat_id in blocked:
-        await blocks.set_block(services, find_operator(), location, is_blocked=False)
+    is_blocked = location.tg_chat_id in blocked
+    if is_blocked and await blocks.set_block(services, find_operator(), location, is_blocked=False):
         typer.echo(f"Unblocked {name}. If the bot has left, a member must add it again.")
         return
     typer.echo(f"Nothing changed: {name} is not blocked.")
