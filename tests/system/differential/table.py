@@ -21,7 +21,7 @@ _PATIENCE_S: Final = 3
 """How long a player waits for a reply before the next one acts."""
 _REPLIES: Final = {
     "/newgame": "Round 2|round is|I posted|paused|counting",
-    "/endgame": "stopped|ended this|Only the player|No round|is paused|counting",
+    "/endgame": "stopped|ended this|Only the player|No round|is paused|counting|ask Telegram",
     "/pause": "paused the game|is paused|Only this chat|No round|ask Telegram",
     "/resume": "resumed|isn't paused|Only this chat|ask Telegram",
 }
