@@ -166,11 +166,10 @@ class _Process:
         settings = self._settings
         services = self._services
         client = self._client
-        receiving = settings, services, client.bot, self.inbox, update_mode
         if settings.public_url:
             # A polling process accepts webhook requests too, because a load balancer sends it some
             # while the update mode is being changed.
-            self.webhook = Webhook(*receiving)
+            self.webhook = Webhook(settings, services, client.bot, self.inbox, update_mode)
             access = TelegramAccess(services, client, settings.signing_key)
             miniapp = MiniApp(services, GuessIntake(services), access, settings.signing_key)
             self.miniapp = miniapp.app
@@ -179,7 +178,7 @@ class _Process:
         if self.webhook is not None and settings.update_mode == "webhook":
             self.parts.append(self.webhook)
         else:
-            self.poller = Poller(*receiving)
+            self.poller = Poller(settings, services, client.bot, self.inbox, update_mode)
             self.parts.append(self.poller)
         is_flooding = self.poller.is_flooding if self.poller else lambda _: False
         self._updates = UpdateWorker(services, client, self._router, is_flooding)

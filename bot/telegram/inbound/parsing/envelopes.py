@@ -170,7 +170,8 @@ def read_envelope(update: Json) -> Envelope:
             kind = UpdateKind.MEMBERSHIP
         case _:  # malformed, or of an unknown type
             return Envelope(update, {}, UpdateKind.CHATTER, tg_chat_id=0, tg_sender_id=0)
-    return Envelope(update, content, kind, tg_chat_id, find_sender(content).get("id", tg_chat_id))
+    tg_sender_id = find_sender(content).get("id", tg_chat_id)
+    return Envelope(update, content, kind, tg_chat_id, tg_sender_id)
 
 
 def _classify_press(query: Json, *, is_private: bool) -> UpdateKind:
