@@ -8,15 +8,29 @@ from sqlalchemy import Engine, event
 
 from bot.runtime.startup import open_services
 from bot.settings import Settings
+from engine.service.core.capacity import Capacity
 from engine.service.core.context import Services
 from testbed.room import Room
 
 
 @pytest.fixture
-async def services(redis_url: str, migrated_database_url: str) -> AsyncIterator[Services]:
+def capacity(request: pytest.FixtureRequest) -> Capacity:
+    """The default limits, except for those in a mark such as ``capacity(chat_updates=300)``."""
+    mark = request.node.get_closest_marker("capacity")
+    return Capacity(**mark.kwargs) if mark else Capacity()
+
+
+@pytest.fixture
+async def services(
+    redis_url: str, migrated_database_url: str, capacity: Capacity
+) -> AsyncIterator[Services]:
     """Services on an empty server and database. Rounds use a fixed random seed."""
     async with open_services(
-        Settings.model_construct(), redis_url, migrated_database_url, rng_for=random.Random
+        Settings.model_construct(),
+        redis_url,
+        migrated_database_url,
+        rng_for=random.Random,
+        capacity=capacity,
     ) as opened:
         yield opened
 

@@ -13,6 +13,7 @@ from bot.process import serve_telegram
 from bot.runtime import startup
 from bot.settings import Settings
 from bot.texts.translations import ENGLISH, TRANSLATIONS
+from engine.service.core.capacity import Capacity
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from tests.bot.running import RunBot, make_settings
 from tests.support.tasks import running
@@ -48,6 +49,8 @@ def run_bot(
     migrated_database_url: str,
     monkeypatch: pytest.MonkeyPatch,
     request: pytest.FixtureRequest,
+    *,
+    capacity: Capacity,
 ) -> RunBot:
     """A context manager that runs the bot and workers in this process, like ``codemojex up``.
 
@@ -60,8 +63,8 @@ def run_bot(
         monkeypatch.setattr("bot.telegram.client.profile._COMMANDS_BY_SCOPE", {})
         monkeypatch.setattr("bot.telegram.client.profile.TRANSLATIONS", {})
     monkeypatch.setattr("bot.telegram.inbound.receiving.update_mode._TRIAL_POLL_S", 0)
-    with_fixed_seed = partial(startup.open_services, rng_for=random.Random)
-    monkeypatch.setattr(startup, "open_services", with_fixed_seed)
+    open_services = partial(startup.open_services, rng_for=random.Random, capacity=capacity)
+    monkeypatch.setattr(startup, "open_services", open_services)
 
     @asynccontextmanager
     async def run(*, is_bot: bool = True, **changes: Any) -> AsyncIterator[Settings]:

@@ -13,8 +13,6 @@ from engine.service.core.limits import find_ceiling, is_throttled
 from engine.service.core.requests import Request
 from engine.service.play.payload import GuessPayload, UnreadableGuessError
 
-_FLOOD_DEPTH: Final = 1_000
-"""A command doesn't wait for a longer backlog."""
 _WAIT_MS: Final = 400
 """How long after its receipt a command may wait, so that an admin can stop a flood in a second."""
 _ENDING_WAIT_MS: Final = 8_000
@@ -71,7 +69,7 @@ async def wait_for_scoring(services: Services, request: Request, room: Room, rou
     """
     if request.received_ms is None or room.is_paused:
         return
-    if not 0 < await count_queued(services, room.id) <= _FLOOD_DEPTH:
+    if not 0 < await count_queued(services, room.id) <= services.capacity.awaited_guesses:
         return
     clock = services.clock
     queued = await read_queued(services, round_)

@@ -14,8 +14,6 @@ from engine.service.core.context import Services
 from engine.service.play.backlog import QueuedGuess, read_queued
 from engine.store.rounds import LockedRound
 
-_MAX_BATCH: Final = 500
-"""The most guesses per transaction before a win. The ceiling doesn't apply, to announce it soon."""
 _HOLD_MS: Final = 100
 """How long a room rests while the first correct guess is waiting to be retried."""
 
@@ -50,7 +48,7 @@ async def plan_races(
     async def plan(round_: Round) -> RacePlan:
         in_round = [each for each in claimed if each.guess.round_id == round_.id]
         ordered = await _order_race(services, round_, in_round)
-        return RacePlan(round_, in_round, ordered[: _MAX_BATCH // len(races)])
+        return RacePlan(round_, in_round, ordered[: services.capacity.race_batch // len(races)])
 
     return await asyncio.gather(*map(plan, races))
 
@@ -59,7 +57,7 @@ async def _order_race(
     services: Services, round_: Round, claimed: Sequence[QueuedGuess]
 ) -> list[QueuedGuess]:
     claimed_ids = {each.job.id for each in claimed}
-    queued = await read_queued(services, round_, enough=_MAX_BATCH)
+    queued = await read_queued(services, round_, enough=services.capacity.race_batch)
     others = [each for each in queued if each.job.id not in claimed_ids]
     first = min((each for each in [*claimed, *others] if each.wins(round_)), key=_get_seq)
     if _is_backing_off(first):  # scoring it here could fail the other guesses too

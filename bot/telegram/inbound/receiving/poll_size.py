@@ -4,7 +4,6 @@ from typing import Final
 
 from bot.telegram.client.api import CutResponseError, NotSentError
 from bot.telegram.client.reachability import is_network_failure
-from bot.telegram.inbound.receiving.shedding import FULL_POLL
 
 _SLOW_S: Final = 3
 """If a poll fails after this many seconds, the response may have been too large to download."""
@@ -22,8 +21,9 @@ class PollSize:
     flaky connection would keep shrinking it until the bot fell behind.
     """
 
-    def __init__(self) -> None:
-        self.limit = FULL_POLL
+    def __init__(self, maximum: int) -> None:
+        self.maximum: Final = maximum
+        self.limit = maximum
         self._failures = 0
         """Weighted count of failures since the last success or size change."""
 
@@ -31,7 +31,7 @@ class PollSize:
         """Raise the limit based on how fast the poll was, by at least one, up to the maximum."""
         growth = _TARGET_S / max(poll_s, _TARGET_S / _MAX_GROWTH)
         grown = max(int(self.limit * growth), self.limit + 1)
-        self.limit = min(grown, FULL_POLL)
+        self.limit = min(grown, self.maximum)
         self._failures = 0
 
     def record_failure(self, error: Exception, poll_s: float) -> None:

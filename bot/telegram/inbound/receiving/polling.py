@@ -19,9 +19,9 @@ from bot.telegram.inbound.receiving.lost_presses import LostPresses
 from bot.telegram.inbound.receiving.poll_size import PollSize
 from bot.telegram.inbound.receiving.poller_election import PollerElection, PollerState
 from bot.telegram.inbound.receiving.polling_lock import build_polling_lock
-from bot.telegram.inbound.receiving.shedding import FULL_POLL, Shedder
+from bot.telegram.inbound.receiving.shedding import Shedder
 from bot.telegram.inbound.receiving.update_mode import UpdateMode
-from bot.telegram.inbound.routing.inbox import LARGE_BATCH, Inbox
+from bot.telegram.inbound.routing.inbox import Inbox
 from engine.lanes import REDIS_ERRORS
 from engine.retries import is_set_within, log_outage, monotonic_ms, summarize_error
 from engine.service.core.context import Services
@@ -74,7 +74,8 @@ class Poller:
         self._election = PollerElection(bot, mode, lock, inbox)
         self._shedder = Shedder(services.metrics)
         self.is_flooding: Final = self._shedder.is_flooding
-        self._size = PollSize()
+        self._size = PollSize(services.capacity.poll_size)
+        self._large_batch = services.capacity.large_batch
         self._lost_presses = LostPresses(services)
         self._background = services.background
         self._is_asking = False
@@ -150,7 +151,7 @@ class Poller:
             await self._postpone(stop)
         elif not stop.is_set():
             # A large batch is still being routed, but storing it has waited for the previous one.
-            routed = self._previous if len(updates) >= LARGE_BATCH else progress
+            routed = self._previous if len(updates) >= self._large_batch else progress
             self._watermark.record(routed.at_ms, is_caught_up=routed.is_caught_up)
             self._previous = progress
 
@@ -205,7 +206,7 @@ class Poller:
         """Long-poll for updates. Return an empty list if ``stop`` is set first."""
         # Use short polling for the first request, because readiness depends on it, and while the
         # batch size is reduced, so that it recovers quickly.
-        may_wait = self.last_poll_ms is not None and limit == FULL_POLL
+        may_wait = self.last_poll_ms is not None and limit == self._size.maximum
         offset = _LOWEST_OFFSET if self.last_poll_ms is None else self._offset
         fetching = self._get_updates(
             offset, limit, wait_s=_POLL_S if may_wait else 0, timeout_s=_POLL_S + _TRANSFER_S
@@ -248,7 +249,7 @@ class Poller:
         """Store a batch. Return False if Telegram must redeliver it."""
         sanitized = [sanitize_update(update, self._bot.username) for update in admitted]
         losses = await self._lost_presses.mark(polled, sanitized)
-        is_partly_shed = len(polled) == FULL_POLL and len(admitted) < FULL_POLL
+        is_partly_shed = len(admitted) < len(polled) == self._size.maximum
         if not await self._inbox.store_poll(sanitized, is_partly_shed=is_partly_shed):
             return False
         if polled:

@@ -75,7 +75,9 @@ class Guesses:
         changed = {each: new for each, new in contexts.items() if new != batch.contexts[each]}
         batch.contexts.update(changed)
         verdicts |= self._check(batch, changed)
-        waiting = select_waiting(envelopes, urgent, lines, batch.contexts, verdicts)
+        waiting = select_waiting(
+            envelopes, urgent, lines, batch.contexts, verdicts, capacity=self._services.capacity
+        )
         return await self._finish(envelopes, batch, verdicts, waiting)
 
     async def accept_queued(self, envelopes: Sequence[Envelope]) -> Leftovers:

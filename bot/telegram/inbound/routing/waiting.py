@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from bot.telegram.inbound.parsing.envelopes import Envelope, read_envelope
 from engine.game.messages import Rejection
 from engine.service.core import updates
+from engine.service.core.capacity import Capacity
 from engine.service.core.context import Services
 from engine.service.play.validation import GuessContext, ValidGuess
 
@@ -44,10 +45,10 @@ async def read_lines(services: Services, envelopes: Collection[Envelope]) -> dic
 async def read_line(services: Services, tg_chat_id: int) -> Line:
     """Count the queued commands and waiting guesses of a chat.
 
-    From ``MAX_WAITING`` updates on, the queue isn't parsed, and every update counts as a command.
+    From ``Capacity.waiting`` updates on, nothing is parsed, and every update counts as a command.
     """
     queued = await updates.read_ordered_updates(services, tg_chat_id)
-    if len(queued) >= updates.MAX_WAITING:
+    if len(queued) >= services.capacity.waiting:
         return Line(commands=await updates.count_ordered_updates(services, tg_chat_id))
     line = Line()
     for update in queued:
@@ -65,6 +66,8 @@ def select_waiting(
     lines: Mapping[int, Line],
     contexts: Mapping[Envelope, GuessContext],
     verdicts: Mapping[Envelope, Verdict],
+    *,
+    capacity: Capacity,
 ) -> set[Envelope]:
     """Return the guesses of a batch that must wait. ``urgent`` are its urgent commands."""
     waiting = set()
@@ -73,7 +76,7 @@ def select_waiting(
         if line is None:
             continue
         if envelope in verdicts:
-            if _must_wait(envelope, contexts[envelope], verdicts[envelope], line):
+            if _must_wait(envelope, contexts[envelope], verdicts[envelope], line, capacity):
                 waiting.add(envelope)
                 line.guesses += 1
         elif envelope in urgent or (envelope.is_private and not envelope.is_for_intake):
@@ -81,12 +84,14 @@ def select_waiting(
     return waiting
 
 
-def _must_wait(envelope: Envelope, context: GuessContext, verdict: Verdict, line: Line) -> bool:
+def _must_wait(
+    envelope: Envelope, context: GuessContext, verdict: Verdict, line: Line, capacity: Capacity
+) -> bool:
     length = line.commands + line.guesses
     if isinstance(verdict, ValidGuess) and verdict.may_decide and length:
         return True  # however long the line, or a flood would let a copy of the code overtake
     is_late = updates.SENT in envelope.content
-    if length >= (updates.MAX_WAITING_LATE if is_late else updates.MAX_WAITING):
+    if length >= (capacity.waiting_late if is_late else capacity.waiting):
         return False
     if _is_unreachable(context):
         return verdict is not None

@@ -17,6 +17,7 @@ from bot.telegram.client.api import CutResponseError, Json, NoResponseError
 from bot.telegram.inbound.receiving.polling import Poller
 from bot.telegram.inbound.receiving.polling_lock import LOCK_S
 from bot.telegram.inbound.routing.blocklist import Blocklist
+from engine.service.core.capacity import Capacity
 from engine.service.core.metrics import Metrics
 from engine.service.core.watermark import Watermark
 
@@ -189,7 +190,7 @@ async def _poll_all(line: Line, clock: _Clock, seed: int) -> dict[int, float]:
     )
     background = SimpleNamespace(spawn=lambda step: step.close())
     services: Any = SimpleNamespace(
-        redis=redis, clock=recorder, metrics=Metrics(), background=background
+        redis=redis, clock=recorder, metrics=Metrics(), background=background, capacity=Capacity()
     )
     settings: Any = SimpleNamespace(redis_url="shared" if line.bots > 1 else None)
     recorder.watermark = Watermark(services)

@@ -13,8 +13,11 @@ import pytest
 
 from bot.telegram.client.api import Json
 from bot.telegram.inbound.receiving.rates import MAX_KEYS
-from bot.telegram.inbound.receiving.shedding import FULL_POLL, Shedder
+from bot.telegram.inbound.receiving.shedding import Shedder
+from engine.service.core.capacity import DEFAULT_CAPACITY
 from engine.service.core.metrics import Metrics
+
+FULL_POLL = DEFAULT_CAPACITY.poll_size
 
 _EPOCH_S: Final = 1_800_000_000
 _FETCH_RATE: Final = 5_000

@@ -17,10 +17,11 @@ from bot.telegram.client.api import Json, open_bot
 from bot.telegram.inbound.parsing.envelopes import Envelope
 from bot.telegram.inbound.parsing.sanitizer import sanitize_update
 from bot.telegram.inbound.routing import journal, router, update_queue
-from bot.telegram.inbound.routing.inbox import LARGE_BATCH, Inbox
+from bot.telegram.inbound.routing.inbox import Inbox
 from engine.game.messages import Reason, Rejection
 from engine.game.model import Account
 from engine.redis_keys import JOURNAL, POLLING_LOCK
+from engine.service.core.capacity import DEFAULT_CAPACITY
 from engine.service.core.context import Services
 from engine.service.core.directory import read_player
 from engine.service.core.heartbeat import ProcessEvent
@@ -46,6 +47,8 @@ from tests.engine.service.deleting import press_delete
 from tests.support.databases import lock_table, on_postgres
 from tests.support.services import PassTime
 from tests.support.tasks import running
+
+LARGE_BATCH = DEFAULT_CAPACITY.large_batch
 
 
 @pytest.fixture(autouse=True)
@@ -277,6 +280,7 @@ async def test_batch_is_not_acknowledged_until_replicas_have_it(
     [(3, False), (5, False), (3, True)],
     ids=["small poll", "large poll", "webhook"],
 )
+@pytest.mark.capacity(large_batch=4)
 async def test_only_the_update_that_triggers_a_routing_bug_is_skipped(
     run_bot: RunBot,
     services: Services,
@@ -287,7 +291,6 @@ async def test_only_the_update_that_triggers_a_routing_bug_is_skipped(
     count: int,
     is_webhook: bool,
 ) -> None:
-    monkeypatch.setattr("bot.telegram.inbound.routing.inbox.LARGE_BATCH", 4)
     chats = [telegram.private(telegram.user("Player")) for _ in range(count)]
     messages = [await chat.send(chat.owner, "/rules") for chat in chats]
     module = router if faulty_step == "read_envelope" else update_queue

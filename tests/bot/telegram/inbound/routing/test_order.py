@@ -299,12 +299,12 @@ async def test_poller_reports_a_backlog_until_it_has_fetched_all_updates(
     assert reports[:3] == [False, False, True]
 
 
+@pytest.mark.capacity(large_batch=0)
 async def test_steady_large_polls_that_are_not_full_are_no_backlog(
     group: Chat, run_bot: RunBot, ana: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     reports = []
     monkeypatch.setattr(Watermark, "record", lambda *_, is_caught_up: reports.append(is_caught_up))
-    monkeypatch.setattr("bot.telegram.inbound.receiving.polling.LARGE_BATCH", 0)
     await group.send(ana, "Hello")
     async with run_bot():
         await wait_until(lambda: reports, "the first poll is stored")

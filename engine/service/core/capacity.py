@@ -1,0 +1,33 @@
+"""The limits on the way from Telegram to the score worker that operators can't configure."""
+
+from typing import Final, NamedTuple
+
+
+class Capacity(NamedTuple):
+    """Counts of updates or guesses. Tests pass tiny ones, to reach each limit in a few steps."""
+
+    poll_size: int = 100
+    """The most that Telegram allows: https://core.telegram.org/bots/api#getupdates."""
+    large_batch: int = 50
+    """From this size on, a poll is worth the two extra Redis writes of the journal."""
+    chat_updates: int = 10_000
+    """Queued updates per chat, which lets a large crowd press a button at once."""
+    sender_updates: int = 1_000
+    """Queued updates per sender in one chat."""
+    member_commands: int = 50
+    """Members' commands in an urgent group. More would delay admins."""
+    waiting: int = 500
+    """Only the code waits behind this many ordered updates, so that an admin's turn comes soon."""
+    waiting_late: int = 5_000
+    """The same for a guess that arrives late, because a backlog outruns even a quick lookup."""
+    room_backlog: int = 100_000
+    """Replaces the default room cap for guesses that arrive late."""
+    player_backlog: int = 100_000
+    """Replaces the default player cap for guesses that arrive late."""
+    awaited_guesses: int = 1_000
+    """A command doesn't wait for more queued guesses than this."""
+    race_batch: int = 500
+    """Guesses per transaction before a win. The ceiling doesn't apply, to announce it soon."""
+
+
+DEFAULT_CAPACITY: Final = Capacity()
