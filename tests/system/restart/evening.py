@@ -1,32 +1,42 @@
-"""Plays steps in a chat, and delivers their updates either promptly or after a downtime."""
+"""Plays steps in a chat. Their updates stay at Telegram until a ``SteppedBot`` receives them."""
 
-import asyncio
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import Final, Literal, NamedTuple
+from uuid import uuid4
 
 from bot.telegram.client.api import Json
-from bot.telegram.inbound.parsing.sanitizer import ALLOWED_UPDATES, sanitize_update
-from engine import redis_keys
-from engine.game.messages import AdminAction, BoardUpdate, OutgoingMessage, RoundOver
-from engine.game.model import Round
-from engine.service.admin.pause import end_due_pauses
+from bot.telegram.inbound.parsing.sanitizer import ALLOWED_UPDATES
+from engine.game.messages import (
+    AdminAction,
+    BoardUpdate,
+    OutgoingMessage,
+    RejectedError,
+    RoundOver,
+)
+from engine.game.model import Account, Round
+from engine.game.request_id import miniapp_request_id
+from engine.ids import PlayerId
 from engine.service.core import directory
-from engine.service.core.context import Services
-from engine.service.play.rounds import end_due_rounds
+from engine.service.core.requests import Request
+from engine.service.play.intake import GuessIntake
 from engine.store import bans, rounds
-from engine.store.tables import outbox_messages
-from testbed.fake_telegram import Chat, FakeTelegram, User
-from testbed.room import Room, score_all, unsent
-from tests.bot.running import InboxWithWorker
-from tests.bot.telegram.inbound.entry import build_press
+from testbed.fake_telegram import AUTO_FORWARD, Chat, User
+from testbed.room import Room, unsent
+from tests.system.restart.model import Event
+from tests.system.restart.stepped_bot import PRESS_LIFETIME_S, SteppedBot
 
-ChatKind = Literal["group", "forum", "private"]
+ChatKind = Literal["group", "forum", "comments", "private"]
 PEOPLE: Final = ("Admin", "Starter", "Member")
 """In a group, Starter has opened the first rounds. A private chat has only Admin."""
+_FLOOD_SIZE: Final = 3
 
 
 class Step(NamedTuple):
-    """An action, or a command that is sent as it is, after ``wait_s`` seconds of silence."""
+    """An action, or a command that is sent as it is, after ``wait_s`` seconds of silence.
+
+    ``topic`` chooses the forum topic or the channel post.
+    """
 
     wait_s: int
     who: str
@@ -34,150 +44,165 @@ class Step(NamedTuple):
     topic: int
 
 
-class Clock:
-    """Stands still between steps, on a whole second, because Telegram's dates are no finer."""
-
-    def __init__(self, services: Services) -> None:
-        self._clock = services.clock
-        self.date_s = self._clock.calendar_ms() // 1_000
-
-    def now_ms(self) -> int:
-        return self._clock.from_calendar(self.date_s * 1_000)
+class _Sent(NamedTuple):
+    event: Event
+    updates: list[Json]
 
 
 class Evening:
     """A new chat. Its first rounds last ten minutes, and have the same codes in every chat."""
 
-    def __init__(
-        self,
-        services: Services,
-        telegram: FakeTelegram,
-        inbox: InboxWithWorker,
-        clock: Clock,
-        kind: ChatKind,
-    ) -> None:
-        self._services = services
-        self._inbox = inbox
-        self._clock = clock
+    def __init__(self, bot: SteppedBot, kind: ChatKind) -> None:
+        telegram = bot.telegram
+        self.bot: Final = bot
+        self._services = bot.services
+        self._clock = bot.clock
+        self._started_s = bot.clock.date_s
         self._people = {name: telegram.user(name) for name in PEOPLE}
+        self._flooder = telegram.user("Flooder")
         admin, *members = self._people.values()
         if kind == "private":
             self._people = dict.fromkeys(PEOPLE, admin)
             self._chat: Chat = telegram.private(admin)
         else:
             self._chat = telegram.supergroup("Friends", admin, *members, is_forum=kind == "forum")
+        self._other_chat = telegram.supergroup("Others", admin)
         self._rooms = [
-            Room(services, self._chat.id, thread_id=thread_id)
+            Room(bot.services, self._chat.id, thread_id=thread_id, has_topics=bool(thread_id))
             for thread_id in ([7, 8] if kind == "forum" else [0])
         ]
+        self._posts = [None, None]
+        if kind == "comments":
+            self._posts = [self._chat.create_message(AUTO_FORWARD, "News") for _ in range(2)]
+            for post in self._posts:
+                post.extra = {"is_automatic_forward": True}
         self._first_rounds: dict[Room, Round] = {}
         self._steps_by_message_id: dict[int, int] = {}
-        self._pending: list[Json] = []
+        self._sent: list[_Sent] = []
         telegram.updates.allow(ALLOWED_UPDATES)
 
     async def start(self) -> None:
-        async with self._services.database.transaction() as sql:
-            await sql.execute(outbox_messages.delete())
-        for room in self._rooms:
-            await self._type(self._people["Starter"], "/newgame", room)
-            await self.deliver()
+        await self.bot.restart()
+        for topic, room in enumerate(self._rooms):
+            await self._type(self._people["Starter"], "/newgame", topic)
+            self._date_pending()
+            await self.bot.finish()
             self._first_rounds[room] = await room.round()
 
     async def has_new_round(self) -> bool:
         return any([(await room.round()).number > 1 for room in self._rooms])
 
+    def pass_time(self, wait_s: int) -> None:
+        """Move the clock. Telegram discards the presses that have waited for too long."""
+        self._clock.date_s += wait_s
+        oldest_s = self._clock.date_s - self._started_s - PRESS_LIFETIME_S[self.bot.mode]
+        queue = self._chat.telegram.updates
+        for event, updates in self._sent:
+            for update in filter(queue.is_pending, updates):
+                if "callback_query" in update and event.at_s <= oldest_s:
+                    queue.acknowledge(update)
+                    if not self.bot.has_polled(update):
+                        self.bot.dropped_ids.add(update["update_id"])
+
     async def write_text(self, step: Step) -> str:
         """Return what a step types. Its guess is for the round that is the newest now."""
-        room = self._find_room(step)
+        room = self._find_room(step.topic)
         if step.action == "type code":
             return await room.secret()
-        if step.action == "type wrong":
+        if step.action in {"type wrong", "flood", "crowd"}:
             return await room.wrong()
         return step.action
 
     async def send(self, number: int, step: Step, text: str) -> None:
-        """Leave the updates of a step at Telegram."""
-        room = self._find_room(step)
+        """Leave the updates of a step at Telegram, or send its Mini App request."""
+        telegram = self._chat.telegram
         user = self._people[step.who]
-        if step.action in {"mute", "unmute"}:
-            await self._set_muted(self._people["Member"], is_muted=step.action == "mute")
-        elif step.action.startswith(("tap", "press")):
-            await self._tap(user, step.action, room)
-            # Exception: a press has no date, so only a later message shows that it was in time.
-            await self._type(self._people["Admin"], "/start@another_bot", room)
-        else:
-            self._steps_by_message_id[await self._type(user, text, room)] = number
+        first_id = telegram.updates.next_id
+        match step.action.split():
+            case ["mute" | "unmute"]:
+                await self._set_muted(self._people["Member"], is_muted=step.action == "mute")
+            case ["tap" | "press", _]:
+                await self._tap(user, step)
+            case ["miniapp", _]:
+                if not await self._use_miniapp(user, step):
+                    return
+            case ["flood" | "crowd"]:
+                for _ in range(_FLOOD_SIZE):
+                    sender = self._flooder if step.action == "flood" else telegram.user("Guest")
+                    await self._type(sender, text, step.topic)
+            case ["talk", "elsewhere"]:
+                await self._other_chat.send(user, "Hello")
+            case _:
+                self._steps_by_message_id[await self._type(user, text, step.topic)] = number
+        self._date_pending(first_id)
+        updates = [each for each in self.bot.pending if each["update_id"] >= first_id]
+        event = Event(self._clock.date_s - self._started_s, step.who, step.action)
+        self._sent.append(_Sent(event, updates))
 
-    def _find_room(self, step: Step) -> Room:
-        return self._rooms[step.topic % len(self._rooms)]
+    def list_events(self) -> list[Event]:
+        """Return the steps so far, except for dropped commands and presses that Telegram lost."""
+        events = []
+        for event, updates in self._sent:
+            is_dropped = any(each["update_id"] in self.bot.dropped_ids for each in updates)
+            if not is_dropped or not event.action.startswith(("/", "tap")):
+                events.append(event)
+        return events
 
-    async def _type(self, user: User, text: str, room: Room) -> int:
-        topic_id = room.location.thread_id
-        replied = None
+    def _find_room(self, topic: int) -> Room:
+        return self._rooms[topic % len(self._rooms)]
+
+    async def _type(self, user: User, text: str, topic: int) -> int:
+        topic_id = self._find_room(topic).location.thread_id
+        replied = self._posts[topic]
         if text == "/ignore":
             replied = self._chat.create_message(self._people["Member"], "Hello")
         message = await self._chat.send(user, text, topic_id=topic_id, reply_to=replied)
-        self._hold(message.update)
         return message.id
 
-    async def _tap(self, user: User, action: str, room: Room) -> None:
+    async def _tap(self, user: User, step: Step) -> None:
         """Press buttons of the first board. While the bot is down, no other one appears."""
+        room = self._find_room(step.topic)
         round_ = self._first_rounds[room]
-        emoji_ids = {"tap code": round_.secret, "tap wrong": round_.secret[::-1]}.get(action, ())
         digits = round_.id.removeprefix("GAM")
+        emoji_ids = _choose_guess(round_, step.action)
         keys = [f"t{digits}:{round_.keyboard.index(emoji_id)}" for emoji_id in emoji_ids]
+        board = self._chat.create_message(self._chat.telegram.bot, "A board")
+        board.topic_id = room.location.thread_id
         for data in [*keys, f"g{digits}"]:
-            update = await build_press(self._chat, user, data)
-            if thread_id := room.location.thread_id:
-                topic = {"message_thread_id": thread_id, "is_topic_message": True}
-                update["callback_query"]["message"] |= topic
-            self._hold(update)
+            await self._chat.press(user, board, data=data)
+
+    async def _use_miniapp(self, user: User, step: Step) -> bool:
+        """Send a guess. Return False if the page takes none, because it shows no running game."""
+        room = self._find_room(step.topic)
+        round_ = await room.round()
+        stored = await directory.read_room_at(self._services, room.location)
+        assert stored is not None
+        if stored.is_paused or round_.state_at(self._clock.now_ms()) != "open":
+            return False
+        request_id = miniapp_request_id(PlayerId(step.who), uuid4().hex)
+        request = Request(room.location, Account(user.id, step.who), request_id)
+        intake = GuessIntake(self._services)
+        with suppress(RejectedError):
+            await intake.submit_emoji_ids(request, round_.id, _choose_guess(round_, step.action))
+        return True
 
     async def _set_muted(self, user: User, *, is_muted: bool) -> None:
         if self._chat.kind != "private":
             await self._chat.set_status(user, "restricted" if is_muted else "member")
-            self._hold(next(reversed(self._chat.telegram.updates._updates.values())))
 
-    def _hold(self, update: Json) -> None:
-        for kind in update.keys() & {"message", "chat_member"}:
-            update[kind]["date"] = self._clock.date_s
-        self._pending.append(sanitize_update(update, self._chat.telegram.bot.username))
+    def _date_pending(self, first_id: int = 0) -> None:
+        for update in self.bot.pending:
+            if update["update_id"] >= first_id:
+                for kind in update.keys() & {"message", "chat_member"}:
+                    update[kind]["date"] = self._clock.date_s
 
-    async def deliver(self, *, is_scorer_first: bool = False) -> None:
-        """Store the pending updates as one poll, and let the workers finish."""
-        await self._run_timers()  # a worker may have been running all along
-        assert await self._inbox.store_poll(self._pending)
-        await self._inbox.recover()
-        self._pending = []
-        await self._services.redis.set(redis_keys.WATERMARK, self._clock.now_ms())
-        if is_scorer_first:
-            await score_all(self._services)
-            await self._run_timers()
-        is_handled = asyncio.Event()
-        scoring = asyncio.create_task(self._score_until(is_handled))
-        try:
-            await self._handle_updates()
-        finally:
-            is_handled.set()
-            await scoring
-        await end_due_pauses(self._services)
-        await score_all(self._services)
-        await end_due_rounds(self._services)
-
-    async def _run_timers(self) -> None:
-        await end_due_pauses(self._services)
-        await end_due_rounds(self._services)
-
-    async def _score_until(self, stop: asyncio.Event) -> None:
-        while not stop.is_set():
-            await asyncio.sleep(0.005)  # a score worker that is slower than the update worker
-            await score_all(self._services)
-
-    async def _handle_updates(self) -> None:
-        (lanes,) = self._services.updates.queues
-        while jobs := await lanes.claim(100, 60_000, max_groups=1):
-            await self._inbox.worker._handle_group(jobs)
-            await lanes.complete(jobs)
+    async def read_first_winner(self) -> str | None:
+        first, *_ = self._first_rounds.values()
+        async with self._services.database.reading() as sql:
+            *_, round_ = await rounds.list_newest_regular(sql, first.room_id, limit=100)
+        return round_.winner_id and await directory.read_player_name(
+            self._services, round_.winner_id
+        )
 
     async def read_result(self) -> dict[str, object]:
         """Return the rounds, pauses and bans, and what each command has achieved."""
@@ -197,7 +222,13 @@ class Evening:
             played = await rounds.list_newest_regular(sql, stored.id, limit=100)
             banned = await bans.find(sql, stored.chat_id, self._people["Member"].id)
         described = await self._describe_rounds(played)
-        return {"rounds": described, "is_paused": stored.is_paused, "bans": set(banned)}
+        post_ids = [post and post.id for post in self._posts]
+        return {
+            "rounds": described,
+            "is_paused": stored.is_paused,
+            "bans": set(banned),
+            "post": post_ids.index(stored.channel_post_id) if stored.channel_post_id else None,
+        }
 
     async def _describe_rounds(self, played: Iterable[Round]) -> list[dict[str, object]]:
         """Exception: a wrong guess may overtake a command, so the guess counts may differ."""
@@ -212,6 +243,11 @@ class Evening:
                 facts["played_ms"] = round_.time_played_ms(round_.ended_ms or self._clock.now_ms())
             described.append(facts)
         return described
+
+
+def _choose_guess(round_: Round, action: str) -> tuple[str, ...]:
+    _way, guess = action.split()
+    return {"code": round_.secret, "wrong": round_.secret[::-1]}.get(guess, ())
 
 
 def _name_effect(message: OutgoingMessage) -> str | None:

@@ -1,106 +1,277 @@
-"""The same updates give the same result, whether they arrive one at a time or in one poll.
+"""Neither the way in which updates are delivered, nor a limit, changes who wins.
 
-The exceptions, which docs/reliability.md lists too, are marked here and in ``evening.py``.
+The exceptions, which docs/reliability.md lists too, are marked here, in ``evening.py`` and in
+``model.py``. `make chaos` runs the long form, with ``--hypothesis-profile=long``.
 """
 
-from collections.abc import AsyncIterator, Callable
-from functools import partial
-from typing import Final
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import replace
+from typing import Final, NamedTuple
 
 import pytest
 from hypothesis import HealthCheck, given, settings, strategies as st
 
+from bot.runtime import queues
+from bot.telegram.client.api import open_bot
+from engine.service.core.capacity import DEFAULT_CAPACITY, Capacity
 from engine.service.core.context import Services
+from engine.store.tables import metadata
 from testbed.fake_telegram import FakeTelegram
-from tests.bot.telegram.inbound.entry import open_inbox
-from tests.system.restart.evening import PEOPLE, ChatKind, Clock, Evening, Step
+from testbed.fake_telegram.webhook import Webhook
+from tests.bot.running import make_settings
+from tests.system.restart.evening import PEOPLE, ChatKind, Evening, Step
+from tests.system.restart.model import list_possible_winners
+from tests.system.restart.stepped_bot import Clock, SteppedBot, UpdateMode
 
 pytestmark = [
     pytest.mark.slow,
     # Hypothesis looks for references to its generator, which `gc.freeze` hides.
     pytest.mark.filterwarnings("ignore:It looks like `register_random`"),
 ]
+_SETTINGS: Final = settings(
+    deadline=None,
+    database=None,
+    derandomize=settings.get_current_profile_name() != "long",
+    suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
+)
+
+
+class Setup(NamedTuple):
+    """A bot and its chat. The limits that ``tiny`` names replace the defaults."""
+
+    kind: ChatKind
+    tiny: dict[str, int]
+
+
+StartEvening = Callable[[Setup, UpdateMode], Awaitable[Evening]]
+
+
+@pytest.fixture
+async def start_evening(
+    services: Services, telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[StartEvening]:
+    """Each call empties the servers, so that an example depends on no other."""
+    clock = Clock(services)
+    monkeypatch.setattr(services.clock, "now_ms", clock.now_ms)
+    monkeypatch.setattr("bot.telegram.inbound.receiving.webhook.time", clock)
+    # Telegram neither waits nor posts by itself.
+    monkeypatch.setattr("testbed.fake_telegram.methods._MAX_POLL_MS", 0)
+    monkeypatch.setattr("testbed.fake_telegram.updates._QUICK_REPEAT_S", 0)
+    monkeypatch.setattr(Webhook, "push", lambda *_: None)
+
+    async def start(setup: Setup, mode: UpdateMode) -> Evening:
+        await telegram.updates.set_webhook(None)
+        telegram.updates._updates.clear()
+        await services.redis.flushall()
+        async with services.database.transaction() as sql:
+            for table in reversed(metadata.sorted_tables):
+                await sql.execute(table.delete())
+        stepped = SteppedBot(set_limits(services, telegram, setup.tiny), telegram, bot, clock, mode)
+        evening = Evening(stepped, setup.kind)
+        await evening.start()
+        return evening
+
+    async with open_bot(make_settings(telegram)) as bot:
+        await bot.initialize()
+        yield start
+        await services.background.cancel()
+
+
+def set_limits(services: Services, telegram: FakeTelegram, tiny: dict[str, int]) -> Services:
+    capacity = Capacity(**{name: tiny[name] for name in Capacity._fields if name in tiny})
+    config = make_settings(telegram, **{name: tiny[name] for name in _CAPS if name in tiny})
+    return replace(
+        services,
+        capacity=capacity,
+        updates=queues.build_update_queues(services.redis, config, 1, capacity),
+        guesses=queues.build_guess_queues(services.redis, config, 1),
+    )
+
+
+# Under the default limits, downtime changes no result.
 
 _GUESSES: Final = ["type code", "tap code", "type wrong", "tap wrong", "press Guess"]
 _COMMANDS: Final = ["/pause", "/pause 5", "/resume", "/endgame", "/newgame", "/newgame normal 30"]
 _BANS: Final = ["/ignore", "mute", "unmute"]
+_WAITS_S: Final = [0, 0, 0, 5, 5, 130, 400, 700]
+_WHO: Final = st.sampled_from([PEOPLE[0], *PEOPLE])
 _STEP: Final = st.builds(
     Step,
-    wait_s=st.sampled_from([0, 0, 0, 5, 5, 130, 400, 700]),
-    who=st.sampled_from([PEOPLE[0], *PEOPLE]),
+    wait_s=st.sampled_from(_WAITS_S),
+    who=_WHO,
     action=st.sampled_from(_COMMANDS * 2 + _GUESSES + _BANS),
     topic=st.sampled_from([0, 0, 1]),
 )
 _LAST_WAIT_S: Final = st.sampled_from([5, 130, 9 * 3_600])
 
 
-@pytest.fixture
-def stopped(services: Services, monkeypatch: pytest.MonkeyPatch) -> Clock:
-    clock = Clock(services)
-    monkeypatch.setattr(services.clock, "now_ms", clock.now_ms)
-    return clock
+def is_press(step: Step) -> bool:
+    return step.action.startswith(("tap", "press"))
 
 
-@pytest.fixture
-async def build_evening(
-    services: Services, telegram: FakeTelegram, stopped: Clock
-) -> AsyncIterator[Callable[[ChatKind], Evening]]:
-    async with open_inbox(services, telegram) as inbox:
-        yield partial(Evening, services, telegram, inbox, stopped)
-
-
-async def wait_promptly(evening: Evening, clock: Clock, wait_s: int) -> int:
+async def wait_promptly(evening: Evening, played: list[Step], wait_s: int) -> int:
     """Let time pass while the bot runs, and return how many seconds that were.
 
     Exception: a round that is started during downtime gets its full time once the bot is back.
-    Only a few seconds pass in such a round, so that its deadline doesn't matter.
+    Exception: Telegram soon discards a press. Only a few seconds pass after either.
     """
-    if await evening.has_new_round():
+    if await evening.has_new_round() or any(map(is_press, played)):
         wait_s = min(wait_s, 5)
-    clock.date_s += wait_s
-    await evening.deliver()
+    if wait_s:
+        evening.pass_time(wait_s)
+        await evening.bot.finish()
     return wait_s
 
 
-@pytest.mark.parametrize("kind", ["group", "forum", "private"])
-@settings(
-    max_examples=60,
-    deadline=None,
-    database=None,
-    derandomize=True,
-    suppress_health_check=[HealthCheck.function_scoped_fixture],  # each example has its own chats
-)
+async def send_dated(evening: Evening, number: int, step: Step, text: str) -> None:
+    """Exception: a press has no date, so only an earlier message shows how late it was."""
+    if is_press(step):
+        await evening.send(number, step._replace(action="talk elsewhere"), "")
+    await evening.send(number, step, text)
+
+
+@pytest.mark.parametrize("kind", ["group", "forum", "comments", "private"])
+@settings(_SETTINGS, max_examples=_SETTINGS.max_examples // 4)
 @given(
     steps=st.lists(_STEP, min_size=1, max_size=10),
     last_wait_s=_LAST_WAIT_S,
     is_scorer_first=st.booleans(),
 )
 async def test_downtime_changes_no_result(
-    build_evening: Callable[[ChatKind], Evening],
-    stopped: Clock,
+    start_evening: StartEvening,
     *,
     kind: ChatKind,
     steps: list[Step],
     last_wait_s: int,
     is_scorer_first: bool,
 ) -> None:
-    prompt = build_evening(kind)
-    await prompt.start()
-    played = []
+    prompt = await start_evening(Setup(kind, {}), "polling")
+    played: list[Step] = []
+    texts = []
     for number, step in enumerate(steps):
-        wait_s = await wait_promptly(prompt, stopped, step.wait_s)
-        text = await prompt.write_text(step)
-        await prompt.send(number, step, text)
-        await prompt.deliver()
-        played.append((step._replace(wait_s=wait_s), text))
-    last_wait_s = await wait_promptly(prompt, stopped, last_wait_s)
+        played.append(step._replace(wait_s=await wait_promptly(prompt, played, step.wait_s)))
+        texts.append(await prompt.write_text(step))
+        await send_dated(prompt, number, step, texts[-1])
+        await prompt.bot.finish()
+    last_wait_s = await wait_promptly(prompt, played, last_wait_s)
     expected = await prompt.read_result()
 
-    late = build_evening(kind)
-    await late.start()
-    for number, (step, text) in enumerate(played):
-        stopped.date_s += step.wait_s
-        await late.send(number, step, text)
-    stopped.date_s += last_wait_s
-    await late.deliver(is_scorer_first=is_scorer_first)
+    late = await start_evening(Setup(kind, {}), "polling")
+    for number, (step, text) in enumerate(zip(played, texts, strict=True)):
+        late.pass_time(step.wait_s)
+        await send_dated(late, number, step, text)
+    late.pass_time(last_wait_s)
+    await late.bot.miss_updates()
+    await late.bot.restart()
+    if is_scorer_first:
+        await late.bot.receive_all()
+        await late.bot.score()
+    await late.bot.finish()
     assert await late.read_result() == expected
+
+
+# Under any limits, the first code wins.
+
+_CAPS: Final = ("room_cap", "player_cap", "room_ceiling")
+_CODES: Final = ["type code", "type code", "tap code", "miniapp code"]
+_NOISE: Final = ["type wrong", "tap wrong", "miniapp wrong", "flood", "crowd", "talk elsewhere"]
+_ACTIONS: Final = [*_CODES, *_NOISE, *_COMMANDS, "/board", "/settings", "/ignore"]
+_STAGES: Final = ["nothing", "nothing", "receive some", "receive", "handle", "finish"]
+
+
+class Move(NamedTuple):
+    """A step, how far the bot gets afterwards, and whether it then crashes."""
+
+    step: Step
+    stage: str
+    crashes: bool = False
+
+
+@st.composite
+def draw_setup(draw: st.DrawFn) -> Setup:
+    """Each limit is as likely to be tiny as not, as in FoundationDB's simulation."""
+    kind = draw(st.sampled_from(["group", "forum", "comments"]))
+    values = st.sampled_from([None, None, 1, 2])
+    drawn = {name: draw(values) for name in (*DEFAULT_CAPACITY._fields, *_CAPS)}
+    return Setup(kind, {name: value for name, value in drawn.items() if value})
+
+
+@st.composite
+def draw_moves(draw: st.DrawFn) -> list[Move]:
+    """Draw a code, and some moves around it.
+
+    Each example uses only a few kinds of moves, which makes rare sequences likelier:
+    https://doi.org/10.1145/2338965.2336763 (swarm testing).
+    """
+
+    def choose_few[T](values: list[T], most: int) -> st.SearchStrategy[T]:
+        return st.sampled_from(draw(st.lists(st.sampled_from(values), min_size=1, max_size=most)))
+
+    waits_s = choose_few([0, 0, *_WAITS_S, 595], 3)
+    stages = choose_few(_STAGES, 3)
+    crashes = choose_few([False, False, True], 2)
+
+    def build_move(actions: st.SearchStrategy[str]) -> st.SearchStrategy[Move]:
+        step = st.builds(Step, waits_s, _WHO, actions, topic=st.just(0))
+        return st.builds(Move, step, stages, crashes)
+
+    before = st.lists(
+        build_move(choose_few([*_NOISE, *_ACTIONS, "/pause"], 3)), min_size=1, max_size=4
+    )
+    after = st.lists(
+        build_move(choose_few([*_CODES, "/endgame", "/resume", *_ACTIONS], 2)),
+        min_size=1,
+        max_size=3,
+    )
+    return [*draw(before), draw(build_move(st.sampled_from(_CODES))), *draw(after)]
+
+
+async def play(evening: Evening, moves: list[Move]) -> None:
+    bot = evening.bot
+    is_receiving = True
+    for number, (step, stage, crashes) in enumerate(moves):
+        if step.wait_s:
+            evening.pass_time(step.wait_s)
+            await (bot.receive_all() if is_receiving else bot.miss_updates())
+        if step.action.startswith("miniapp"):
+            await bot.receive_all()  # Exception: the Mini App overtakes what Telegram still holds.
+        await evening.send(number, step, await evening.write_text(step))
+        is_receiving = stage not in {"nothing", "receive some"}
+        if stage == "receive some":
+            await bot.receive_some()
+        if is_receiving:
+            await bot.receive_all()
+        if stage in {"handle", "finish"}:
+            await bot.handle()
+        if stage == "finish":
+            await bot.score()
+        if crashes:
+            await bot.restart()
+
+
+@pytest.mark.parametrize("mode", ["polling", "webhook"])
+@settings(_SETTINGS)
+@given(
+    setup=draw_setup(), moves=draw_moves(), last_wait_s=_LAST_WAIT_S, is_urgent_first=st.booleans()
+)
+async def test_first_code_wins_under_any_limits(
+    start_evening: StartEvening,
+    *,
+    mode: UpdateMode,
+    setup: Setup,
+    moves: list[Move],
+    last_wait_s: int,
+    is_urgent_first: bool,
+) -> None:
+    evening = await start_evening(setup, mode)
+    bot = evening.bot
+    bot.is_urgent_first = is_urgent_first
+    await play(evening, moves)
+    evening.pass_time(last_wait_s)
+    await bot.miss_updates()
+    await bot.finish()
+    events = evening.list_events()
+    await evening.send(0, Step(0, "Admin", "/resume", 0), "/resume")  # a pause delays a queued win
+    await bot.finish()
+    player_cap = min(setup.tiny.get(name, 50) for name in ("player_cap", "player_backlog"))
+    assert await evening.read_first_winner() in list_possible_winners(events, player_cap)
