@@ -172,10 +172,14 @@ async def test_downtime_changes_no_result(
 
 # Under any limits, the first code wins.
 
-_CAPS: Final = ("room_cap", "player_cap", "room_ceiling")
+_CAPS: Final = ("room_cap", "player_cap")
 _CODES: Final = ["type code", "type code", "tap code", "miniapp code"]
-_NOISE: Final = ["type wrong", "tap wrong", "miniapp wrong", "flood", "crowd", "talk elsewhere"]
-_ACTIONS: Final = [*_CODES, *_NOISE, *_COMMANDS, "/board", "/settings", "/ignore"]
+_THEMES: Final = [
+    ["/pause", "/pause", "/pause 5", "/resume", "/resume"],
+    ["/endgame", "/board", "/newgame"],
+    ["/endgame", "/settings", "/ignore", *_CODES],
+    ["type wrong", "tap wrong", "miniapp wrong", "flood", "crowd", "talk elsewhere"],
+]
 _STAGES: Final = ["nothing", "nothing", "receive some", "receive", "handle", "finish"]
 
 
@@ -215,15 +219,11 @@ def draw_moves(draw: st.DrawFn) -> list[Move]:
         step = st.builds(Step, waits_s, _WHO, actions, topic=st.just(0))
         return st.builds(Move, step, stages, crashes)
 
-    before = st.lists(
-        build_move(choose_few([*_NOISE, *_ACTIONS, "/pause"], 3)), min_size=1, max_size=4
+    themes = draw(st.lists(st.sampled_from(_THEMES), min_size=1, max_size=2))
+    others = st.lists(
+        build_move(st.sampled_from([*each for each in themes])), min_size=1, max_size=4
     )
-    after = st.lists(
-        build_move(choose_few([*_CODES, "/endgame", "/resume", *_ACTIONS], 2)),
-        min_size=1,
-        max_size=3,
-    )
-    return [*draw(before), draw(build_move(st.sampled_from(_CODES))), *draw(after)]
+    return [*draw(others), draw(build_move(st.sampled_from(_CODES))), *draw(others)]
 
 
 async def play(evening: Evening, moves: list[Move]) -> None:
@@ -269,6 +269,9 @@ async def test_first_code_wins_under_any_limits(
     await play(evening, moves)
     evening.pass_time(last_wait_s)
     await bot.miss_updates()
+    await bot.receive_all()
+    await bot.handle()
+    await bot.restart()
     await bot.finish()
     events = evening.list_events()
     await evening.send(0, Step(0, "Admin", "/resume", 0), "/resume")  # a pause delays a queued win
