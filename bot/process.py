@@ -2,7 +2,6 @@
 
 import asyncio
 from contextlib import AsyncExitStack, suppress
-from dataclasses import replace
 from typing import Protocol
 from urllib.parse import urlsplit
 
@@ -60,11 +59,10 @@ async def serve_telegram(
     async with (
         startup.open_services(
             settings, redis_url, url, is_migrating=is_alone, roles=roles
-        ) as opened,
+        ) as services,
         open_bot(settings) as telegram,
         AsyncExitStack() as stack,
     ):
-        services = replace(opened, may_have_miniapp=may_have_miniapp(settings, is_bot=is_bot))
         stack.push_async_callback(services.background.cancel)  # these tasks use the Bot API client
         await startup.check_replicas(services.redis, settings.redis_replicas)
         typer.echo(f"Database: {services.database.name}. Redis: {settings.redis_name}.")
@@ -116,11 +114,6 @@ async def serve_telegram(
         stack.callback(announcing.cancel)
         runs = [part.run(stop) for part in process.parts]
         await lifecycle.run_until_one_ends(stop, *runs, claiming)
-
-
-def may_have_miniapp(settings: Settings, *, is_bot: bool) -> bool:
-    """Return False if no Mini App is configured. A worker can't tell, so it assumes one."""
-    return settings.public_url is not None or not is_bot
 
 
 class _Part(Protocol):

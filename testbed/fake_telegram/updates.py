@@ -91,9 +91,9 @@ class UpdateQueue:
         if kind not in self._kinds if self._kinds else kind in _ONLY_ON_REQUEST:
             return {}
         update = {"update_id": self.next_id, kind: content}
-        self.next_id += 1
         if len(self) >= _MAX_PENDING:
-            return update  # the sender can't tell that it was discarded
+            return update  # the sender can't tell that it was discarded, and the bot sees no gap
+        self.next_id += 1
         self._updates[self.next_id - 1] = update
         lifetime_ms = _PRESS_LIFETIME_MS if kind == "callback_query" else _LIFETIME_MS
         self._expiries_by_kind[kind].append(_Expiry(self.next_id - 1, unix_ms() + lifetime_ms))

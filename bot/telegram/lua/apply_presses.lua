@@ -12,7 +12,7 @@
 --   emoji_ids
 --   guesses     what each press of Guess has sent, so that a redelivery can still enqueue it
 --   repeats     for a press of Guess on a draft that was already sent, the press that sent it
---   last_loss   the latest lost update that the draft has seen
+--   last_loss   the time of the latest lost press that the draft has seen
 --   is_partial  whether the first emoji of the draft may have been lost
 local MAX_PRESSES = 100 -- Telegram redelivers at most one batch of 100 updates
 local MAX_DRAFTS = 10 -- per user and shard, so that a flood of short rounds leaves no more

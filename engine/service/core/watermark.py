@@ -1,20 +1,18 @@
-"""Tracks the time up to which the bot has received all updates from Telegram.
+"""Shares the stream time with the workers: the time up to which all updates have been received.
 
 A round or a timed pause only ends once this watermark has passed its time, because guesses and
 commands that were sent earlier may still be pending at Telegram.
 """
 
-import math
+from collections.abc import Collection
 from typing import Final
 
 from engine import redis_keys
-from engine.game.days import DAY_MS
+from engine.game.days import DAY_MS, HOUR_MS
 from engine.lanes import write_even_if_full
 from engine.service.core.context import Services
 from engine.store import pauses, rounds
 
-_MAX_CATCH_UP_MS: Final = 15_000
-"""A backlog that doesn't shrink for this long is a flood, which must not keep every round open."""
 _SAVE_INTERVAL_MS: Final = 1_000
 
 
@@ -28,9 +26,6 @@ class Watermark:
     def __init__(self, services: Services) -> None:
         self._services = services
         self.caught_up_ms = 0
-        self._behind_since_ms: int | None = None
-        self._smallest_backlog = math.inf
-        self._recorded_ms = 0
         self._saved_ms = 0
 
     async def start(self) -> None:
@@ -38,30 +33,15 @@ class Watermark:
         await write_even_if_full(self._services.redis, "SET", redis_keys.WATERMARK, 0, "NX")
 
     def record(self, at_ms: int, *, is_caught_up: bool) -> None:
-        """Record a response from Telegram, once its updates are stored. Doesn't block.
+        """Record that the updates sent before ``at_ms`` are in their queues. Doesn't block.
 
-        ``at_ms`` is when it arrived, as a ``QueueClock.now_ms`` timestamp. Set ``is_caught_up`` if
-        no more updates were pending.
+        Set ``is_caught_up`` if Telegram held no others at that time.
         """
-        follows_outage = at_ms - self._recorded_ms > _MAX_CATCH_UP_MS
-        self._recorded_ms = at_ms
         if is_caught_up:
             self.caught_up_ms = at_ms
-            self._behind_since_ms = None
-        elif self._behind_since_ms is None or follows_outage:
-            self._behind_since_ms = at_ms
-            self._smallest_backlog = math.inf
-        if self._behind_since_ms is not None and at_ms < self._behind_since_ms + _MAX_CATCH_UP_MS:
-            return
         if abs(at_ms - self._saved_ms) >= _SAVE_INTERVAL_MS:
             self._saved_ms = at_ms
             self._services.background.spawn(self._save(at_ms))
-
-    def record_backlog(self, pending: int) -> None:
-        """Record how many updates Telegram holds. The watermark waits while they get fewer."""
-        if self._behind_since_ms is not None and pending < self._smallest_backlog:
-            self._smallest_backlog = pending
-            self._behind_since_ms = self._recorded_ms
 
     async def _save(self, at_ms: int) -> None:
         """Save the watermark if a round or pause waits for it. An idle bot then spares the disk."""
@@ -72,11 +52,26 @@ class Watermark:
         await write_even_if_full(self._services.redis, "SET", redis_keys.WATERMARK, at_ms)
 
 
-async def read_watermark_ms(services: Services) -> int:
-    """Return the watermark, or the current time if no bot process has used this Redis yet.
+async def save_chat_watermark(services: Services, tg_chat_id: int, at_ms: int) -> None:
+    """Give a chat its own watermark, until the common one has passed the current time."""
+    key = redis_keys.chat_watermark(tg_chat_id)
+    value = f"{at_ms} {services.clock.now_ms()}"
+    await write_even_if_full(services.redis, "SET", key, value, "PX", HOUR_MS)
+
+
+async def read_watermarks_ms(services: Services, tg_chat_ids: Collection[int]) -> dict[int, int]:
+    """Return the watermark of each chat, or the current time if no bot has used this Redis yet.
 
     It is at most a day old, because Telegram keeps no update for longer.
     """
-    saved = await services.redis.get(redis_keys.WATERMARK)
+    keys = map(redis_keys.chat_watermark, tg_chat_ids)
+    common, *owns = await services.redis.mget(redis_keys.WATERMARK, *keys)
     now_ms = services.clock.now_ms()
-    return now_ms if saved is None else max(int(saved), now_ms - DAY_MS)
+    common_ms = now_ms if common is None else max(int(common), now_ms - DAY_MS)
+    watermarks_ms = dict.fromkeys(tg_chat_ids, common_ms)
+    for tg_chat_id, own in zip(tg_chat_ids, owns, strict=True):
+        if own is not None:
+            own_ms, saved_ms = map(int, own.split())
+            if common_ms < saved_ms:
+                watermarks_ms[tg_chat_id] = own_ms
+    return watermarks_ms

@@ -31,7 +31,7 @@ _MEMBERSHIP_FIELDS: Final = frozenset(
 IS_ON_BOARD: Final = "is_on_board"
 """Custom field added to a callback query if the pressed button is on a board message."""
 LAST_LOSS: Final = "last_loss"
-"""Custom field of a callback query: the ID of a lost update that may have edited its draft."""
+"""Custom field of a callback query: when a press of its draft may have been lost."""
 IS_MUTED: Final = "is_muted"
 """Custom field of a callback query that overrides what the database says about its sender."""
 REPEATS: Final = "repeats"

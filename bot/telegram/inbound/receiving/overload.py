@@ -11,10 +11,14 @@ MAX_GAP_MS: Final = 15_000
 
 
 class _Backlog(NamedTuple):
-    """How many updates Telegram held, when consecutive full polls had returned ``fetched``."""
+    """How many updates Telegram held.
+
+    The other fields count what consecutive full polls had returned at the request and the response.
+    """
 
     pending: int
-    fetched: int
+    fetched_before: int
+    fetched_after: int
 
 
 class OverloadDetector:
@@ -22,6 +26,7 @@ class OverloadDetector:
 
     It starts once consecutive full polls have returned more than ``_BURST`` updates, unless
     Telegram reports a backlog that is short, or that shrinks by at least half of what is fetched.
+    A count that is still on its way is waited for, but a failed one means a flood.
 
     It ends after ``_RECOVERY_MS`` without two full polls in a row. A single full poll doesn't
     prolong it, because a loaded bot that keeps up has those too.
@@ -36,6 +41,8 @@ class OverloadDetector:
         self.behind_ms = 0
         self.full_polls = 0
         self._fetched = 0
+        self._fetched_at_count: int | None = None
+        """None unless a count is on its way."""
         self._first: _Backlog | None = None
         self._latest: _Backlog | None = None
         self._polled_ms = 0
@@ -65,17 +72,28 @@ class OverloadDetector:
         if starts or continues:
             self._overload_ends_ms = now_ms + _RECOVERY_MS
 
+    def try_start_count(self) -> bool:
+        """Return whether to ask Telegram for its backlog. If so, call ``end_count`` afterwards."""
+        if self._fetched_at_count is not None:
+            return False
+        self._fetched_at_count = self._fetched
+        return True
+
+    def end_count(self) -> None:
+        self._fetched_at_count = None
+
     def record_backlog(self, pending: int) -> None:
         """Record how many updates Telegram holds."""
         if self.full_polls:
-            self._latest = _Backlog(pending, self._fetched)
+            fetched_before = min(self._fetched_at_count or self._fetched, self._fetched)
+            self._latest = _Backlog(pending, fetched_before, self._fetched)
             self._first = self._first or self._latest
 
     def _is_catching_up(self) -> bool:
         first = self._first
         latest = self._latest
-        if first is None or latest is None or self._fetched - latest.fetched > _BURST:
-            return False  # without a recent backlog size, assume a flood
+        if first is None or latest is None or self._fetched - latest.fetched_after > _BURST:
+            return self._fetched_at_count is not None
         shrunk_by = first.pending - latest.pending
-        fetched = latest.fetched - first.fetched
+        fetched = latest.fetched_before - first.fetched_after  # at least this many
         return shrunk_by >= fetched / 2 or latest.pending < _SHORT_BACKLOG

@@ -2,9 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Callable
-from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
 
 import structlog
 from telegram import Bot
@@ -15,13 +13,13 @@ from bot.settings import Settings
 from bot.telegram.client.api import Json
 from bot.telegram.client.retries import retry_telegram
 from bot.telegram.inbound.parsing.sanitizer import ALLOWED_UPDATES, sanitize_update
-from bot.telegram.inbound.receiving.lost_presses import LostPresses
 from bot.telegram.inbound.receiving.poll_size import PollSize
 from bot.telegram.inbound.receiving.poller_election import PollerElection, PollerState
 from bot.telegram.inbound.receiving.polling_lock import build_polling_lock
 from bot.telegram.inbound.receiving.shedding import Shedder
 from bot.telegram.inbound.receiving.update_mode import UpdateMode
 from bot.telegram.inbound.routing.inbox import Inbox
+from bot.telegram.inbound.routing.stream import Poll
 from engine.lanes import REDIS_ERRORS
 from engine.retries import is_set_within, log_outage, monotonic_ms, summarize_error
 from engine.service.core.context import Services
@@ -36,18 +34,11 @@ _POSTPONE_S: Final = 0.5
 _LOWEST_OFFSET: Final = 1
 """Like no offset, this acknowledges nothing. Telegram delays a repeated offset by three seconds."""
 _POLLS_PER_MEASUREMENT: Final = 5
-"""While polls are full, the size of the backlog is requested after this many."""
+"""While polls are full, the size of the backlog is requested with the first of this many."""
 _HUNG_MS: Final = 60_000
 """If one attempt takes this long, the polling lock is left to expire, so a standby takes over."""
 
 _log = structlog.get_logger(__name__)
-
-
-class _Progress(NamedTuple):
-    """When a poll returned, and whether it left no updates at Telegram."""
-
-    at_ms: int
-    is_caught_up: bool
 
 
 class Poller:
@@ -66,7 +57,7 @@ class Poller:
     def __init__(
         self, settings: Settings, services: Services, bot: Bot, inbox: Inbox, mode: UpdateMode
     ) -> None:
-        self._watermark = inbox.watermark
+        self._services = services
         self._clock = services.clock
         self._bot = bot
         self._inbox = inbox
@@ -75,16 +66,9 @@ class Poller:
         self._shedder = Shedder(services.metrics)
         self.is_flooding: Final = self._shedder.is_flooding
         self._size = PollSize(services.capacity.poll_size)
-        self._large_batch = services.capacity.large_batch
-        self._lost_presses = LostPresses(services)
-        self._background = services.background
-        self._is_asking = False
         self._offset: int | None = None
         self._requested_offset: int | None = None
-        self._oldest_pending_id: int | None = None
-        """No update that Telegram still holds has a lower ID."""
         self._attempt_started_ms: int | None = None
-        self._previous = _Progress(at_ms=0, is_caught_up=False)
         self.last_poll_ms: int | None = None
 
     @property
@@ -131,54 +115,39 @@ class Poller:
         if not await self._is_ready(stop) or not await self._lead(stop):
             return
         limit = self._size.limit
-        is_retry = self._offset is not None and self._offset == self._requested_offset
         asked_ms = self._clock.now_ms()
+        previous_offset = self._requested_offset
         updates = await self._fetch(limit, stop)
+        if updates is None:
+            return
+        is_retry = previous_offset is not None and self._requested_offset == previous_offset
         if is_retry and len(updates) == 1:
             limit = 1  # Telegram limits a quick retry to one update, so more may be pending
         if not await self._lead(stop):  # Telegram delivers these updates to the new leader too
             return
         now_ms = self._clock.now_ms()
         answered_ms = min(now_ms, asked_ms + _POLL_S * 1_000)  # this process may have stalled since
-        progress = _Progress(answered_ms, is_caught_up=len(updates) < limit)
+        poll = Poll(updates, len(updates) >= limit, asked_ms, answered_ms)
         allowed = self._inbox.blocklist.drop_blocked(updates)
         limit -= len(updates) - len(allowed)  # a full poll must still count as full
         admitted = self._shedder.shed(allowed, now_ms, limit)
-        full_polls = self._shedder.detector.full_polls
-        if full_polls and full_polls % _POLLS_PER_MEASUREMENT == 0:
-            self._ask_for_backlog(self._record_backlog)
-        if not await self._store(admitted, updates):
+        detector = self._shedder.detector
+        if detector.full_polls % _POLLS_PER_MEASUREMENT == 1 and detector.try_start_count():
+            self._services.background.spawn(self._count_backlog(updates[0]["update_id"]))
+        if not await self._store(admitted, poll):
             await self._postpone(stop)
-        elif not stop.is_set():
-            # A large batch is still being routed, but storing it has waited for the previous one.
-            routed = self._previous if len(updates) >= self._large_batch else progress
-            self._watermark.record(routed.at_ms, is_caught_up=routed.is_caught_up)
-            self._previous = progress
 
-    def _ask_for_backlog(self, record: Callable[[int], None]) -> None:
-        """Ask Telegram in the background how many updates it holds, unless a request is running."""
-
-        async def ask() -> None:
-            try:
-                info = await self._bot.get_webhook_info()
-            except TelegramError as error:
-                log_outage("backlog_unknown", error=summarize_error(error))
-            else:
-                record(info.pending_update_count)
-            finally:
-                self._is_asking = False
-
-        if not self._is_asking:
-            self._is_asking = True
-            self._background.spawn(ask())
-
-    def _record_backlog(self, pending: int) -> None:
-        self._shedder.detector.record_backlog(pending)
-        self._watermark.record_backlog(pending)
-
-    def _date_backlog(self, oldest_id: int, pending: int) -> None:
-        """Update IDs are consecutive, so the count shows which updates have been sent by now."""
-        self._inbox.record_pending(range(oldest_id, oldest_id + pending), self._clock.now_ms())
+    async def _count_backlog(self, oldest_id: int) -> None:
+        """Ask Telegram how many updates it holds. ``oldest_id`` is the first unacknowledged one."""
+        try:
+            info = await self._bot.get_webhook_info()
+        except TelegramError as error:
+            log_outage("backlog_unknown", error=summarize_error(error))
+        else:
+            self._shedder.detector.record_backlog(info.pending_update_count)
+            self._inbox.stream.lost_presses.record_backlog(oldest_id, info.pending_update_count)
+        finally:
+            self._shedder.detector.end_count()
 
     async def _is_ready(self, stop: asyncio.Event) -> bool:
         """Return whether updates can be stored. If not, let another process try, and wait."""
@@ -198,12 +167,10 @@ class Poller:
     async def _postpone(self, stop: asyncio.Event) -> None:
         """Wait briefly before the next poll, without failing the polling health check."""
         self.last_poll_ms = monotonic_ms()
-        if self._oldest_pending_id is not None:
-            self._ask_for_backlog(partial(self._date_backlog, self._oldest_pending_id))
         await is_set_within(stop, _POSTPONE_S)
 
-    async def _fetch(self, limit: int, stop: asyncio.Event) -> list[Json]:
-        """Long-poll for updates. Return an empty list if ``stop`` is set first."""
+    async def _fetch(self, limit: int, stop: asyncio.Event) -> list[Json] | None:
+        """Long-poll for updates. Return None if ``stop`` is set first."""
         # Use short polling for the first request, because readiness depends on it, and while the
         # batch size is reduced, so that it recovers quickly.
         may_wait = self.last_poll_ms is not None and limit == self._size.maximum
@@ -219,12 +186,7 @@ class Poller:
             raise
         self._size.record_success(time.monotonic() - started_s)
         self._election.record_poll()
-        if updates is None:
-            return []
-        if updates:
-            self._oldest_pending_id = updates[0]["update_id"]
-        else:
-            self._oldest_pending_id = self._offset or self._oldest_pending_id
+        if updates == []:
             self._offset = None  # Telegram resets update IDs after a week without updates
         return updates
 
@@ -245,16 +207,15 @@ class Poller:
         )
         return updates
 
-    async def _store(self, admitted: list[Json], polled: list[Json]) -> bool:
+    async def _store(self, admitted: list[Json], poll: Poll) -> bool:
         """Store a batch. Return False if Telegram must redeliver it."""
+        polled = poll.updates
         sanitized = [sanitize_update(update, self._bot.username) for update in admitted]
-        losses = await self._lost_presses.mark(polled, sanitized)
         is_partly_shed = len(admitted) < len(polled) == self._size.maximum
-        if not await self._inbox.store_poll(sanitized, is_partly_shed=is_partly_shed):
+        if not await self._inbox.store_poll(sanitized, poll=poll, is_partly_shed=is_partly_shed):
             return False
         if polled:
             self._offset = polled[-1]["update_id"] + 1  # the next poll acknowledges them
-            self._lost_presses.advance(polled[-1]["update_id"], losses)
         self.last_poll_ms = monotonic_ms()
         return True
 

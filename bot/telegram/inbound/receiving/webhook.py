@@ -23,28 +23,20 @@ from bot.telegram.client.api import Json
 from bot.telegram.client.retries import attempt_call, retry_telegram
 from bot.telegram.inbound.parsing import sanitizer
 from bot.telegram.inbound.receiving.update_mode import UpdateMode
+from bot.telegram.inbound.receiving.webhook_time import CHECK_S, CONNECTIONS, WebhookTime
 from bot.telegram.inbound.routing.inbox import Inbox
 from engine.batcher import Batcher
 from engine.retries import log_outage
 from engine.service.core.context import Services
 from engine.service.core.metrics import ExceededLimit
 from engine.service.core.tasks import repeat
-from engine.service.core.updates import SENT
 
-_CONNECTIONS: Final = 100
 _RETRY_AFTER: Final = {"Retry-After": "2"}
 """Response header that asks Telegram to retry the update soon.
 
 Without it, Telegram's backoff grows to two minutes, which delays recovery after an outage. That
 delay still occurs if the reverse proxy fails, because the proxy doesn't send this header.
 """
-_CHECK_S: Final = 4
-"""The interval for checking the delivery status. Without traffic, expired rounds wait for it."""
-_ARRIVAL_MS: Final = 1_000
-"""After an update has arrived, the older ones of other chats get this long to follow."""
-_BACKLOG_MS: Final = 3_000
-"""How long a late or postponed update counts as a backlog. This outlasts ``_RETRY_AFTER``."""
-_RECENT_ERROR_S: Final = 15
 
 _log = structlog.get_logger(__name__)
 
@@ -60,18 +52,16 @@ class Webhook:
     def __init__(
         self, settings: Settings, services: Services, bot: Bot, inbox: Inbox, mode: UpdateMode
     ) -> None:
-        self._watermark = inbox.watermark
+        self._time = WebhookTime(services, inbox)
         self._update_mode = mode
         self._url = mode.urls.wanted
         self._secret = settings.webhook_secret
         self._bot = bot
         self._inbox = inbox
-        self._store = Batcher(self._store_together, _CONNECTIONS)
+        self._store = Batcher(self._store_together, CONNECTIONS)
         self._services = services
         self._record = services.heartbeat.record
         self._arrived_at = 0.0  # Unix time of the last update
-        self._noted_arrival_ms = 0
-        self._backlog_ends_ms = 0
         self.problem: str | None = "is not set yet"
         self.accepted = asyncio.Event()
 
@@ -107,23 +97,15 @@ class Webhook:
         return Response()
 
     async def _store_together(self, updates: list[Json]) -> list[bool]:
-        is_stored = await self._inbox.store(updates)
-        now_ms = self._services.clock.now_ms()
-        if not is_stored or any(SENT in update.get("message", {}) for update in updates):
-            self._backlog_ends_ms = max(self._backlog_ends_ms, now_ms + _BACKLOG_MS)
-        if is_stored and now_ms >= self._noted_arrival_ms + _ARRIVAL_MS:
-            self._noted_arrival_ms = now_ms
-            self._services.background.spawn(self._record_arrival(now_ms))
+        inbox = self._inbox
+        is_stored = await inbox.attempt(self._time.mark_presses(updates)) and await inbox.store(
+            updates
+        )
+        if is_stored:
+            self._time.record_stored(updates)
+        else:
+            self._time.record_postponed()
         return [is_stored] * len(updates)
-
-    async def _record_arrival(self, arrived_ms: int) -> None:
-        """Advance the watermark while updates arrive promptly.
-
-        Telegram's pending count can't show that, because it includes the updates in flight.
-        """
-        await asyncio.sleep(_ARRIVAL_MS / 1_000)
-        has_backlog = self._services.clock.now_ms() < self._backlog_ends_ms
-        self._watermark.record(arrived_ms, is_caught_up=self.problem is None and not has_backlog)
 
     async def run(self, stop: asyncio.Event) -> None:
         """Keep the webhook registered and monitor its delivery status until ``stop`` is set.
@@ -131,19 +113,21 @@ class Webhook:
         Raises:
             ProgramError: If Telegram rejects the token, or another installation is using it.
         """
+        await self._inbox.recover()  # a polling process may have left updates in the journal
         await self._check_with_retries(stop)
-        await repeat(self._check_with_retries, _CHECK_S, stop, stop, fatal=ProgramError)
+        await repeat(self._check_with_retries, CHECK_S, stop, stop, fatal=ProgramError)
 
-    async def _check_with_retries(self, stop: asyncio.Event) -> None:
+    async def _check_with_retries(self, stop: asyncio.Event) -> bool:
+        """Return whether to check again soon, because deadlines may wait for pending updates."""
         retry = retry_telegram("webhook_failed", stop)
         await retry(attempt_call, self._check, stop)
+        return bool(self._record.pending_at_telegram)
 
     async def _check(self) -> None:
         """Register the webhook if needed, and record pending updates and delivery errors."""
         await self._update_mode.renew_lease()
         asked_ms = self._services.clock.now_ms()
         info = await self._bot.get_webhook_info()
-        self._look_for_backlog(info)
         needs_change = await self._update_mode.needs_change(info.url)
         if self._update_mode.is_starting:
             await self._start(info)
@@ -153,9 +137,7 @@ class Webhook:
                 await self._set_webhook()
         if needs_change:
             self._update_mode.record_change()
-        elif self.problem is None and await self._inbox.is_accepting():
-            self._watermark.record(asked_ms, is_caught_up=not info.pending_update_count)
-            self._watermark.record_backlog(info.pending_update_count)
+        await self._time.record_status(info, asked_ms)
 
     async def _start(self, info: WebhookInfo) -> None:
         """Set the webhook at startup, even if it is already set: the secret may have changed."""
@@ -181,14 +163,6 @@ class Webhook:
         self.problem = problem
         self._record.pending_at_telegram = waiting
 
-    def _look_for_backlog(self, info: WebhookInfo) -> None:
-        """Keep arrivals from advancing the watermark while older updates may wait at Telegram."""
-        pending = info.pending_update_count
-        failed_at = info.last_error_date.timestamp() if info.last_error_date else 0
-        may_back_off = pending and failed_at > time.time() - _RECENT_ERROR_S
-        if may_back_off or pending > _CONNECTIONS:
-            self._backlog_ends_ms = self._services.clock.now_ms() + _CHECK_S * 1_000 + _ARRIVAL_MS
-
     async def _set_webhook(self) -> None:
         """Register the webhook. If Telegram rejects it, record the reason and re-raise.
 
@@ -198,7 +172,7 @@ class Webhook:
             await self._bot.set_webhook(
                 self._url,
                 secret_token=self._secret,
-                max_connections=_CONNECTIONS,
+                max_connections=CONNECTIONS,
                 allowed_updates=sanitizer.ALLOWED_UPDATES,
             )
         except BadRequest as error:

@@ -36,7 +36,7 @@ class Edit(StrEnum):
 class DraftEdit(NamedTuple):
     """An edit by a press. ``ADD`` needs ``emoji_id``. It and ``SEND`` need the code's length.
 
-    ``last_loss`` is the ID of a lost update. If the draft hasn't seen it yet, it starts anew.
+    ``last_loss_ms`` is when a lost press was noticed. A draft that hasn't seen it yet starts anew.
     """
 
     press: Press
@@ -45,7 +45,7 @@ class DraftEdit(NamedTuple):
     edit: Edit
     emoji_id: str = ""
     places: int = 0
-    last_loss: int = 0
+    last_loss_ms: int = 0
 
 
 class PressState(NamedTuple):
@@ -106,14 +106,14 @@ class Drafts:
     def _build_call(self, edits: Sequence[DraftEdit]) -> Command:
         keys = []
         arguments: list[str | int] = []
-        for press, location, round_id, edit, emoji_id, places, last_loss in edits:
+        for press, location, round_id, edit, emoji_id, places, last_loss_ms in edits:
             keys += [
                 redis_keys.draft(location.tg_chat_id, round_id, press.tg_user_id),
                 redis_keys.missed_score(location.tg_chat_id, press.tg_user_id),
                 redis_keys.newest_board(*location.key),
                 redis_keys.draft_index(location.tg_chat_id, press.tg_user_id),
             ]
-            arguments += [press.id, edit, emoji_id, places, last_loss]
+            arguments += [press.id, edit, emoji_id, places, last_loss_ms]
         return ("EVALSHA", self._sha, len(keys), *keys, *arguments, redis_keys.DRAFT_TTL_S)
 
 

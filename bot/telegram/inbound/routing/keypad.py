@@ -5,6 +5,8 @@
 
 import asyncio
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from bot.telegram.buttons import callback_data
@@ -28,6 +30,7 @@ from engine.game.request_id import Press
 from engine.ids import RoundId
 from engine.service.admin.languages import read_chosen_languages
 from engine.service.core import directory
+from engine.service.core.clock import QueueClock
 from engine.service.core.context import Services
 from engine.service.core.requests import Outcome, Request
 from engine.service.core.updates import RECEIVED, WAITS
@@ -127,7 +130,8 @@ class Keypad:
         if not contexts:
             return []
         rounds = [_find_round(envelope, context) for envelope, context in contexts.items()]
-        edits = list(map(_build_edit, contexts, contexts.values(), rounds, strict=True))
+        build_edit = partial(_build_edit, self._services.clock)
+        edits = list(map(build_edit, contexts, contexts.values(), rounds, strict=True))
         states = await self._drafts.apply(edits)
         guesses = map(_find_guess, contexts, rounds, states, strict=True)
         return list(
@@ -171,7 +175,10 @@ class Keypad:
             return Toast(renderer.text("toast_old"))
         self._services.metrics.rejection_reasons.labels(rejection.reason).inc()
         if rejection.reason is Reason.WRONG_COUNT:
-            text = renderer.render_short_draft_toast(rejection)
+            # After a loss, the draft has been cleared.
+            text = renderer.render_short_draft_toast(
+                replace(rejection, got=len(tap.state.emoji_ids))
+            )
         else:
             text = renderer.render_rejection_toast(rejection, self._services.clock.now_ms())
         return Toast(text, may_follow_missed_score=tap.state.has_missed_score)
@@ -207,7 +214,9 @@ def _find_round(envelope: Envelope, context: GuessContext) -> Round | None:
     return round_ if round_ and round_.id == _find_round_id(envelope) else None
 
 
-def _build_edit(envelope: Envelope, context: GuessContext, round_: Round | None) -> DraftEdit:
+def _build_edit(
+    clock: QueueClock, envelope: Envelope, context: GuessContext, round_: Round | None
+) -> DraftEdit:
     press = Press(envelope.tg_sender_id, envelope.content["id"])
     draft = press, context.request.location, _find_round_id(envelope)
     if round_ is None or WAITS in envelope.content:  # a forged round ID must create no Redis key
@@ -221,7 +230,10 @@ def _build_edit(envelope: Envelope, context: GuessContext, round_: Round | None)
             edit = Edit.ERASE
         case _:
             edit = Edit.SEND
-    return DraftEdit(*draft, edit, emoji_id, round_.size.places, envelope.content.get(LAST_LOSS, 0))
+    loss_ms = envelope.content.get(LAST_LOSS, 0)
+    if clock.to_round_time(round_, loss_ms) < round_.opened_ms:
+        loss_ms = 0
+    return DraftEdit(*draft, edit, emoji_id, round_.size.places, loss_ms)
 
 
 def _find_guess(

@@ -41,7 +41,7 @@ from tests.testbed.fake_telegram.client import connect
 
 @pytest.fixture(autouse=True)
 def frequent_checks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bot.telegram.inbound.receiving.webhook._CHECK_S", 0.05)
+    monkeypatch.setattr("bot.telegram.inbound.receiving.webhook.CHECK_S", 0.05)
     monkeypatch.setattr(poller_election, "_WEBHOOK_CHECK_S", 0.05)
 
 

@@ -251,7 +251,7 @@ async def test_webhook_reports_a_backlog_only_while_messages_arrive_late(
 ) -> None:
     reports = []
     monkeypatch.setattr(Watermark, "record", lambda *_, is_caught_up: reports.append(is_caught_up))
-    monkeypatch.setattr("bot.telegram.inbound.receiving.webhook._CHECK_S", 600)
+    monkeypatch.setattr("bot.telegram.inbound.receiving.webhook.CHECK_S", 600)
     telegram = group.telegram
     async with run_bot(**choose_public_address("webhook")):
         webhook = await wait_until(lambda: telegram.updates.webhook, "the webhook is set")

@@ -1,0 +1,105 @@
+"""Notices lost button presses, so that a player's other presses don't form a different guess.
+
+Telegram discards a press after 150 seconds, or if its queue is full. Nothing shows whose press it
+was, so that restarts every draft. A press that we drop restarts only its sender's, in its chat.
+"""
+
+from collections import ChainMap
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from cachetools import TTLCache
+
+from bot.telegram.client.api import Json
+from bot.telegram.inbound.parsing.envelopes import LAST_LOSS
+from engine import redis_keys
+from engine.lanes import write_even_if_full
+from engine.redis_keys import DRAFT_TTL_S
+from engine.service.core.context import Services
+
+NEARLY_FULL: Final = 90_000
+"""Telegram holds at most 100,000 updates. Those that don't fit get no ID, and leave no gap."""
+
+type _Presser = tuple[int, int]
+"""A Telegram chat ID and user ID."""
+type Losses = Mapping[_Presser, int]
+"""When the latest loss was noticed, as a ``QueueClock.now_ms`` timestamp."""
+
+_ANYBODY: Final = (0, 0)
+
+
+class LostPresses:
+    """Remembers losses for as long as drafts last. Redis shares those that concern anybody."""
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._losses = TTLCache[_Presser, int](10_000, DRAFT_TTL_S)
+        self._latest_ms = 0
+        self._crowded_ids = range(0)
+        """The updates that entered Telegram's queue while it was nearly full."""
+
+    def record_backlog(self, oldest_id: int, pending: int) -> None:
+        """Record how many updates Telegram holds for polling, and the ID of the first."""
+        if pending < NEARLY_FULL:
+            return
+        next_id = oldest_id + pending
+        known = self._crowded_ids
+        if known.stop <= oldest_id:
+            known = range(next_id, next_id)
+        self._crowded_ids = range(min(known.start, next_id), max(known.stop, next_id + 1))
+
+    def mark(self, received: Sequence[Json], kept: Sequence[Json], previous_id: int = 0) -> Losses:
+        """Set ``LAST_LOSS`` on each kept press that follows a loss, and return the new losses.
+
+        ``previous_id`` is the ID of the update before ``received``, or 0 if that is unknown.
+        """
+        kept_by_id = {update.get("update_id", 0): update for update in kept}
+        new: dict[_Presser, int] = {}
+        losses = ChainMap(new, self._losses)
+        for update in received:
+            update_id = update.get("update_id", 0)
+            if (previous_id and update_id > previous_id + 1) or update_id in self._crowded_ids:
+                new[_ANYBODY] = self._date_loss()
+            previous_id = update_id
+            presser = _find_presser(update)
+            if presser is None:
+                continue
+            if update_id not in kept_by_id:
+                new[presser] = self._date_loss()
+            elif loss_ms := max(losses.get(_ANYBODY, 0), losses.get(presser, 0)):
+                kept_by_id[update_id].get("callback_query", {})[LAST_LOSS] = loss_ms
+        return new
+
+    def _date_loss(self) -> int:
+        """Return the current time, but never twice, because each loss must restart a draft."""
+        self._latest_ms = max(self._services.clock.now_ms(), self._latest_ms + 1)
+        return self._latest_ms
+
+    def restart_all_drafts(self) -> None:
+        self.add({_ANYBODY: self._date_loss()})
+
+    def add(self, losses: Losses) -> None:
+        """Remember the result of ``mark``, once its updates are stored. Doesn't block."""
+        self._losses.update(losses)
+        if _ANYBODY in losses:
+            self._services.background.spawn(self._save(losses[_ANYBODY]))
+
+    async def _save(self, loss_ms: int) -> None:
+        redis = self._services.redis
+        await write_even_if_full(redis, "SET", redis_keys.LAST_LOSS, loss_ms, "EX", DRAFT_TTL_S)
+
+    def load(self, loss_ms: int) -> None:
+        """Adopt a loss that another process has saved."""
+        self._latest_ms = max(self._latest_ms, loss_ms)
+        if loss_ms > self._losses.get(_ANYBODY, 0):
+            self._losses[_ANYBODY] = loss_ms
+
+
+def _find_presser(update: Json) -> _Presser | None:
+    match update.get("callback_query"):
+        case {"from": {"id": int(tg_user_id)}, "message": {"chat": {"id": int(tg_chat_id)}}}:
+            return tg_chat_id, tg_user_id
+        case {"from": {"id": int(tg_user_id)}}:  # an ``Envelope`` locates it in the same way
+            return tg_user_id, tg_user_id
+        case _:
+            return None
