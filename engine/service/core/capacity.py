@@ -15,15 +15,15 @@ class Capacity(NamedTuple):
     sender_updates: int = 1_000
     """Queued updates per sender in one chat."""
     member_commands: int = 50
-    """Members' commands in an urgent group. More would delay admins."""
+    """Members' commands in an urgent group, of those that change a round and of the others."""
     waiting: int = 500
     """Only the code waits behind this many ordered updates, so that an admin's turn comes soon."""
     waiting_late: int = 5_000
     """The same for a guess that arrives late, because a backlog outruns even a quick lookup."""
-    room_backlog: int = 100_000
-    """Replaces the default room cap for guesses that arrive late."""
-    player_backlog: int = 100_000
-    """Replaces the default player cap for guesses that arrive late."""
+    room_backlog: int = 16_000
+    """The room cap for late typed guesses. With the prompt ones, a room takes about 10 MB."""
+    player_backlog: int = 12_000
+    """The player cap for late typed guesses, which leaves room for those of other players."""
     awaited_guesses: int = 1_000
     """A command doesn't wait for more queued guesses than this."""
     race_batch: int = 500

@@ -65,7 +65,10 @@ class Model:
             ahead = state.turns.get(it.group, {}).get(lane, 0) - self._turn(it.group, 0) + 1
             if ahead <= 0:
                 cap += (cap * self._reserve_percent + 99) // 100
-            if len(waiting) >= cap or (len(waiting) >= lane_cap and ahead >= lane_cap):
+            last_turn = self._turn(it.group, 0) + lane_cap - 1
+            counted = sum(turn <= last_turn for turn, _ in waiting)
+            is_full = counted >= cap and not it.ignores_cap
+            if is_full or (len(waiting) >= lane_cap and ahead >= lane_cap):
                 return Admission.FULL
         note = f"\0{it.dedup}" if it.dedup else ""
         state.jobs[it.job_id] = f"{it.group}{lane}{seq}000{len(note):03}{note}{it.payload.decode()}"

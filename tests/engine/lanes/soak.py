@@ -135,6 +135,7 @@ class Soak:
                     lane=self._random.choice([None, *LANES]),
                     delay_ms=self._random.randint(1, 5_000) if chance() < 0.1 else 0,
                     dedup=f"a {self._random.randint(1, 50)}" if chance() < 0.1 else None,
+                    ignores_cap=chance() < 0.1,
                 )
             )
         admissions = await self._lanes.enqueue_many(submissions)

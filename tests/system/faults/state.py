@@ -10,8 +10,8 @@ from testbed.rounds import live_boards
 from tests.system.faults.stage import Stage
 
 _VARYING_COLUMN: Final = re.compile(r".*(_ms|seq|_hash|thread_id)|request_id")
-_SCRATCH_KEYS: Final = (b":wake", b":held", b":tried")
-"""Keys to ignore: worker wake-ups, possibly expired holds, and the Redis write check."""
+_SCRATCH_KEYS: Final = (b":wake", b":held", b":tried", b":updates:last")
+"""Keys to ignore: wake-ups, possibly expired holds, the write check and the stream position."""
 _OWN_ANSWER: Final = re.compile(r"<.*> saw .*, best so far'")
 """If a board is delayed, a score that it would have shown is sent as a separate message."""
 _FIRST_SOLVER: Final = re.compile(r"<supergroup .*> saw .*(One of you cracked|1 guess: [^,]*$)")

@@ -1,6 +1,6 @@
 """Plays steps in a chat. Their updates stay at Telegram until a ``SteppedBot`` receives them."""
 
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from typing import Final, Literal, NamedTuple
 from uuid import uuid4
@@ -24,12 +24,24 @@ from engine.store import bans, rounds
 from testbed.fake_telegram import AUTO_FORWARD, Chat, User
 from testbed.room import Room, unsent
 from tests.system.restart.model import Event
-from tests.system.restart.stepped_bot import PRESS_LIFETIME_S, SteppedBot
+from tests.system.restart.stepped_bot import PRESS_LIFETIME_S, SteppedBot, UpdateMode
 
 ChatKind = Literal["group", "forum", "comments", "private"]
 PEOPLE: Final = ("Admin", "Starter", "Member")
 """In a group, Starter has opened the first rounds. A private chat has only Admin."""
+CAPS: Final = ("room_cap", "player_cap")
+"""The settings that may be tiny, like the fields of ``Capacity``."""
 _FLOOD_SIZE: Final = 3
+
+
+class Setup(NamedTuple):
+    """A bot and its chat. The limits that ``tiny`` names replace the defaults."""
+
+    kind: ChatKind
+    tiny: dict[str, int]
+
+
+type StartEvening = Callable[[Setup, UpdateMode], Awaitable[Evening]]
 
 
 class Step(NamedTuple):
@@ -76,6 +88,7 @@ class Evening:
             self._posts = [self._chat.create_message(AUTO_FORWARD, "News") for _ in range(2)]
             for post in self._posts:
                 post.extra = {"is_automatic_forward": True}
+        self.room: Final = self._rooms[0]
         self._first_rounds: dict[Room, Round] = {}
         self._steps_by_message_id: dict[int, int] = {}
         self._sent: list[_Sent] = []
@@ -138,6 +151,12 @@ class Evening:
         updates = [each for each in self.bot.pending if each["update_id"] >= first_id]
         event = Event(self._clock.date_s - self._started_s, step.who, step.action)
         self._sent.append(_Sent(event, updates))
+
+    async def do(self, who: str, *actions: str, topic: int = 0) -> None:
+        """Send the updates of some steps without a break."""
+        for action in actions:
+            step = Step(0, who, action, topic)
+            await self.send(0, step, await self.write_text(step))
 
     def list_events(self) -> list[Event]:
         """Return the steps so far, except for dropped commands and presses that Telegram lost."""

@@ -2,7 +2,7 @@
 
 import math
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 _ROUND_S: Final = 600
@@ -62,7 +62,7 @@ class _Game:
             self.changed_s = at_s
 
 
-def list_possible_winners(events: Iterable[Event], player_cap: int) -> set[str | None]:
+def list_possible_winners(events: Sequence[Event], player_cap: int) -> set[str | None]:
     """Return who may win the round. None stands for nobody.
 
     There is one answer, unless one of these exceptions applies to a code:
@@ -71,7 +71,7 @@ def list_possible_winners(events: Iterable[Event], player_cap: int) -> set[str |
     - Its player is no ordinary one, but may have filled their own lane.
     """
     game = _Game()
-    guess_counts = Counter[str]()
+    guess_counts = Counter(each.who for each in events if each.action.endswith((" code", " wrong")))
     winners: set[str | None] = set()
     for event in events:
         game.apply(event)
@@ -81,7 +81,6 @@ def list_possible_winners(events: Iterable[Event], player_cap: int) -> set[str |
             verdicts = {game.is_running_at(each) for each in range(earliest_s, at_s + 1)}
             if True in verdicts:
                 winners.add(who)
-            if verdicts == {True} and guess_counts[who] < player_cap:
+            if verdicts == {True} and guess_counts[who] <= player_cap:
                 return winners
-        guess_counts[who] += action.endswith((" code", " wrong"))
     return winners | {None}

@@ -109,7 +109,7 @@ class SteppedBot:
             await self._poller._poll(asyncio.Event())
         else:
             if self.pending:
-                await self._post(min(self.pending, key=_find_chat_id))
+                await self.post(min(self.pending, key=_find_chat_id))
             await self._webhook._check()
             self._is_behind = bool(self.pending)
         await self.run_timers()
@@ -119,7 +119,7 @@ class SteppedBot:
         while self._is_behind:
             await self.receive_some()
 
-    async def _post(self, update: Json) -> None:
+    async def post(self, update: Json) -> None:
         async def receive() -> Json:
             return {"type": "http.request", "body": json.dumps(update).encode()}
 

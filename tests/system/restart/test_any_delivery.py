@@ -4,24 +4,16 @@ The exceptions, which docs/reliability.md lists too, are marked here, in ``eveni
 ``model.py``. `make chaos` runs the long form, with ``--hypothesis-profile=long``.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable
-from dataclasses import replace
 from typing import Final, NamedTuple
 
 import pytest
 from hypothesis import HealthCheck, given, settings, strategies as st
 
-from bot.runtime import queues
-from bot.telegram.client.api import open_bot
-from engine.service.core.capacity import DEFAULT_CAPACITY, Capacity
-from engine.service.core.context import Services
-from engine.store.tables import metadata
-from testbed.fake_telegram import FakeTelegram
-from testbed.fake_telegram.webhook import Webhook
-from tests.bot.running import make_settings
-from tests.system.restart.evening import PEOPLE, ChatKind, Evening, Step
+from bot.settings import Settings
+from engine.service.core.capacity import DEFAULT_CAPACITY
+from tests.system.restart.evening import CAPS, PEOPLE, ChatKind, Evening, Setup, StartEvening, Step
 from tests.system.restart.model import list_possible_winners
-from tests.system.restart.stepped_bot import Clock, SteppedBot, UpdateMode
+from tests.system.restart.stepped_bot import UpdateMode
 
 pytestmark = [
     pytest.mark.slow,
@@ -34,58 +26,6 @@ _SETTINGS: Final = settings(
     derandomize=settings.get_current_profile_name() != "long",
     suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
 )
-
-
-class Setup(NamedTuple):
-    """A bot and its chat. The limits that ``tiny`` names replace the defaults."""
-
-    kind: ChatKind
-    tiny: dict[str, int]
-
-
-StartEvening = Callable[[Setup, UpdateMode], Awaitable[Evening]]
-
-
-@pytest.fixture
-async def start_evening(
-    services: Services, telegram: FakeTelegram, monkeypatch: pytest.MonkeyPatch
-) -> AsyncIterator[StartEvening]:
-    """Each call empties the servers, so that an example depends on no other."""
-    clock = Clock(services)
-    monkeypatch.setattr(services.clock, "now_ms", clock.now_ms)
-    monkeypatch.setattr("bot.telegram.inbound.receiving.webhook.time", clock)
-    # Telegram neither waits nor posts by itself.
-    monkeypatch.setattr("testbed.fake_telegram.methods._MAX_POLL_MS", 0)
-    monkeypatch.setattr("testbed.fake_telegram.updates._QUICK_REPEAT_S", 0)
-    monkeypatch.setattr(Webhook, "push", lambda *_: None)
-
-    async def start(setup: Setup, mode: UpdateMode) -> Evening:
-        await telegram.updates.set_webhook(None)
-        telegram.updates._updates.clear()
-        await services.redis.flushall()
-        async with services.database.transaction() as sql:
-            for table in reversed(metadata.sorted_tables):
-                await sql.execute(table.delete())
-        stepped = SteppedBot(set_limits(services, telegram, setup.tiny), telegram, bot, clock, mode)
-        evening = Evening(stepped, setup.kind)
-        await evening.start()
-        return evening
-
-    async with open_bot(make_settings(telegram)) as bot:
-        await bot.initialize()
-        yield start
-        await services.background.cancel()
-
-
-def set_limits(services: Services, telegram: FakeTelegram, tiny: dict[str, int]) -> Services:
-    capacity = Capacity(**{name: tiny[name] for name in Capacity._fields if name in tiny})
-    config = make_settings(telegram, **{name: tiny[name] for name in _CAPS if name in tiny})
-    return replace(
-        services,
-        capacity=capacity,
-        updates=queues.build_update_queues(services.redis, config, 1, capacity),
-        guesses=queues.build_guess_queues(services.redis, config, 1),
-    )
 
 
 # Under the default limits, downtime changes no result.
@@ -172,7 +112,6 @@ async def test_downtime_changes_no_result(
 
 # Under any limits, the first code wins.
 
-_CAPS: Final = ("room_cap", "player_cap")
 _CODES: Final = ["type code", "type code", "tap code", "miniapp code"]
 _THEMES: Final = [
     ["/pause", "/pause", "/pause 5", "/resume", "/resume"],
@@ -196,7 +135,7 @@ def draw_setup(draw: st.DrawFn) -> Setup:
     """Each limit is as likely to be tiny as not, as in FoundationDB's simulation."""
     kind = draw(st.sampled_from(["group", "forum", "comments"]))
     values = st.sampled_from([None, None, 1, 2])
-    drawn = {name: draw(values) for name in (*DEFAULT_CAPACITY._fields, *_CAPS)}
+    drawn = {name: draw(values) for name in (*DEFAULT_CAPACITY._fields, *CAPS)}
     return Setup(kind, {name: value for name, value in drawn.items() if value})
 
 
@@ -274,7 +213,7 @@ async def test_first_code_wins_under_any_limits(
     await bot.restart()
     await bot.finish()
     events = evening.list_events()
-    await evening.send(0, Step(0, "Admin", "/resume", 0), "/resume")  # a pause delays a queued win
+    await evening.do("Admin", "/resume")  # a pause delays a queued win
     await bot.finish()
-    player_cap = min(setup.tiny.get(name, 50) for name in ("player_cap", "player_backlog"))
+    player_cap = setup.tiny.get("player_cap", Settings.model_construct().player_cap)
     assert await evening.read_first_winner() in list_possible_winners(events, player_cap)

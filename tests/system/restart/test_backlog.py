@@ -125,13 +125,11 @@ async def test_code_behind_6000_messages_wins_even_if_fetching_them_takes_long(
     group: Chat,
     ana: User,
     run_bot: RunBot,
-    monkeypatch: pytest.MonkeyPatch,
     *,
     update_mode: str,
 ) -> None:
     telegram = group.telegram
-    if update_mode == "polling":  # 60 polls take twice as long as a flood may keep a round open
-        monkeypatch.setattr("engine.service.core.watermark._MAX_CATCH_UP_MS", 4_500)
+    if update_mode == "polling":
         telegram.round_trip_ms = 150
     round_ = await open_round(services, group)
     others = cycle([telegram.supergroup("Other", telegram.user("Talker")) for _ in range(30)])
@@ -144,6 +142,24 @@ async def test_code_behind_6000_messages_wins_even_if_fetching_them_takes_long(
         ending = await group.wait_for("cracked it", timeout_ms=_TIMEOUT_MS)
     assert "Ana" in ending.text
     assert "59 min" in ending.text or "58 min" in ending.text
+
+
+async def test_taps_are_not_shed_while_the_count_of_the_backlog_is_on_its_way(
+    services: Services, group: Chat, run_bot: RunBot
+) -> None:
+    telegram = group.telegram
+    round_ = await open_round(services, group)
+    for user in [telegram.user("Player") for _ in range(25)]:
+        for row in draw_wrong_guesses(round_, 24):
+            for data in list_buttons(round_, row):
+                await build_press(group, user, data)
+
+    def delay_next_count(*_: object) -> None:
+        telegram.faults[:] = [Fault("getWebhookInfo", delay_ms=9_000)]
+
+    telegram.updates.on_poll = lambda _updates, limit: limit == 100 and delay_next_count()
+    async with run_bot():
+        await wait_for_guesses(services, telegram, 600)
 
 
 async def send_every_kind(chat: Chat, round_: Round, people: Iterator[User], command: str) -> None:
@@ -210,23 +226,20 @@ async def test_flood_is_shed_and_rounds_end_without_the_size_of_the_backlog(
     *,
     fault: dict[str, int],
 ) -> None:
-    monkeypatch.setattr("engine.service.core.watermark._MAX_CATCH_UP_MS", 3_000)
+    monkeypatch.setattr("bot.telegram.client.api._TIMEOUT_S", 1)
     telegram = group.telegram
     flooded = telegram.supergroup("Flood", ben)
     round_ = await open_round(services, group)
     await open_round(services, flooded)
     wrong = await Room(services, flooded.id).wrong()
-    sent = 0
 
     async def flood() -> None:
-        nonlocal sent
         for _ in range(1_000 - len(telegram.updates)):
             await flooded.send(ben, wrong)
-            sent += 1
 
-    async def has_sent_many() -> bool:
+    async def is_shedding() -> bool:
         await flood()
-        return sent > 4_000
+        return any(log["event"] == "texts_shed" for log in logs)
 
     async def is_over() -> bool:
         await flood()
@@ -238,7 +251,6 @@ async def test_flood_is_shed_and_rounds_end_without_the_size_of_the_backlog(
             await wait_until(lambda: telegram.updates.is_polled, "the bot polls")
             telegram.faults.append(Fault("getWebhookInfo", times=10_000, **fault))
             telegram.round_trip_ms = 50
-            await wait_until(has_sent_many, "polling goes on", poll_ms=10)
+            await wait_until(is_shedding, "the flood is shed", poll_ms=10)
             await expire(services, round_, ago_s=0)
             await wait_until(is_over, "the round ends during the flood", poll_ms=10)
-    assert "texts_shed" in [log["event"] for log in logs]

@@ -16,6 +16,7 @@ from engine.service.admin import access
 from engine.service.core import directory
 from engine.service.core.context import Services
 from engine.service.core.requests import Request
+from engine.service.play.rounds import catch_up
 
 
 async def move_game_to_command(
@@ -43,6 +44,8 @@ async def move_game_to_command(
         return
     if await access.is_ignored(services, request):
         return
+    if command.moves_game:  # an earlier guess or the deadline may end the round
+        await catch_up(services, request)
     if await directory.read_open_round(services, request.location):
         if command.shows_board and known_post_id is not None:
             _reject_other_post(request, game_post_id)

@@ -101,7 +101,7 @@ class PressHandler:
         if round_ is None or is_over:
             return self._reject(request.location, renderer.text("toast_old"))
         guesses = await read_own_guesses(self._services, round_, query.from_user.id)
-        return Toast(renderer.render_own_guesses_toast(guesses))
+        return Toast(renderer.render_own_guesses_toast(guesses), round_id=round_id)
 
     async def _run_command(
         self,

@@ -18,6 +18,7 @@ from engine import ids
 from engine.game.messages import Rejection
 from engine.game.request_id import Press, RequestId, message_request_id
 from engine.game.settings import Choice, MenuPage
+from engine.service.core import updates
 
 _MEMBERSHIP_FIELDS: Final = frozenset(
     {
@@ -47,6 +48,8 @@ class UpdateKind(Enum):
     """A text that may be a guess: plain, or with the guess command."""
     TAP = auto()
     """A press on the emoji keyboard."""
+    MINIAPP_GUESS = auto()
+    """A correct guess from the Mini App that waits in an urgent group."""
     TOAST = auto()
     """Any other button press that gets only a toast."""
     COMMAND = auto()
@@ -55,6 +58,9 @@ class UpdateKind(Enum):
     """An admin-only command or button, such as /pause or /resume."""
     MEMBERSHIP = auto()
     """A membership change, a chat migration or a new chat title."""
+
+
+_FOR_INTAKE: Final = (UpdateKind.GUESS, UpdateKind.TAP, UpdateKind.MINIAPP_GUESS)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -107,11 +113,13 @@ class Envelope:
     @property
     def is_for_intake(self) -> bool:
         """Whether this is a tap or a possible guess, unless it has already been rejected."""
-        return self.is_tap or (self.may_be_guess and not self.is_rejected)
+        return self.kind in _FOR_INTAKE and not self.is_rejected
 
     @property
     def message(self) -> Json | None:
-        """The content, or the message of a pressed button. None if Telegram has omitted that."""
+        """The content, or the message of a pressed button. None if there is no such message."""
+        if self.kind is UpdateKind.MINIAPP_GUESS:
+            return None
         return self.content.get("message") if self.is_press else self.content
 
     @property
@@ -168,6 +176,8 @@ def read_envelope(update: Json) -> Envelope:
             "chat_member": {"chat": {"id": int(tg_chat_id)}} as content
         }:
             kind = UpdateKind.MEMBERSHIP
+        case {updates.MINIAPP_GUESS: {"location": [int(tg_chat_id), *_]} as content}:
+            kind = UpdateKind.MINIAPP_GUESS
         case _:  # malformed, or of an unknown type
             return Envelope(update, {}, UpdateKind.CHATTER, tg_chat_id=0, tg_sender_id=0)
     tg_sender_id = find_sender(content).get("id", tg_chat_id)

@@ -80,6 +80,7 @@ class OverloadDetector:
         return True
 
     def end_count(self) -> None:
+        """Record that the request for the backlog has succeeded or failed."""
         self._fetched_at_count = None
 
     def record_backlog(self, pending: int) -> None:

@@ -13,6 +13,7 @@ from bot.settings import Settings
 from bot.telegram.client.api import Json
 from bot.telegram.client.retries import retry_telegram
 from bot.telegram.inbound.parsing.sanitizer import ALLOWED_UPDATES, sanitize_update
+from bot.telegram.inbound.receiving.codes import find_codes
 from bot.telegram.inbound.receiving.poll_size import PollSize
 from bot.telegram.inbound.receiving.poller_election import PollerElection, PollerState
 from bot.telegram.inbound.receiving.polling_lock import build_polling_lock
@@ -210,14 +211,22 @@ class Poller:
     async def _store(self, admitted: list[Json], poll: Poll) -> bool:
         """Store a batch. Return False if Telegram must redeliver it."""
         polled = poll.updates
-        sanitized = [sanitize_update(update, self._bot.username) for update in admitted]
         is_partly_shed = len(admitted) < len(polled) == self._size.maximum
+        texts = self._shedder.list_texts_of_players(polled)
+        if texts and not await self._inbox.attempt(self._admit_codes(texts, admitted)):
+            return False
+        sanitized = [sanitize_update(update, self._bot.username) for update in admitted]
         if not await self._inbox.store_poll(sanitized, poll=poll, is_partly_shed=is_partly_shed):
             return False
         if polled:
             self._offset = polled[-1]["update_id"] + 1  # the next poll acknowledges them
         self.last_poll_ms = monotonic_ms()
         return True
+
+    async def _admit_codes(self, texts: list[Json], admitted: list[Json]) -> None:
+        """Add the correct guesses among shed texts to ``admitted``, in their original places."""
+        admitted += await find_codes(self._services, texts, self._bot.username)
+        admitted.sort(key=lambda update: update["update_id"])
 
     async def _end(self) -> None:
         """Route and acknowledge the last updates."""

@@ -97,10 +97,8 @@ class Webhook:
         return Response()
 
     async def _store_together(self, updates: list[Json]) -> list[bool]:
-        inbox = self._inbox
-        is_stored = await inbox.attempt(self._time.mark_presses(updates)) and await inbox.store(
-            updates
-        )
+        is_marked = await self._inbox.attempt(self._time.mark_presses(updates))
+        is_stored = is_marked and await self._inbox.store(updates)
         if is_stored:
             self._time.record_stored(updates)
         else:

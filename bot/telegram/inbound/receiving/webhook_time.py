@@ -54,6 +54,7 @@ class WebhookTime:
         """When the newest stored update was sent."""
         self._contact_ms = 0
         """When an update was last stored, or none was pending."""
+        self._saved_ms = 0
         self._is_flowing = False
         self._error_date: datetime | None = None
         self._backoff_ends_ms = 0
@@ -77,6 +78,7 @@ class WebhookTime:
         if pending >= NEARLY_FULL:
             self._stream.lost_presses.restart_all_drafts()
         self._record_error(info.last_error_date)
+        was_flowing = self._is_flowing
         self._is_flowing = False
         if not pending:
             await self._notice_silence()
@@ -86,9 +88,10 @@ class WebhookTime:
             self._is_flowing = True
             self._advance(asked_ms, is_caught_up=True)
         elif self._arrivals and asked_ms >= self._backoff_ends_ms:
-            # If sources wait for a connection, Telegram serves the oldest first.
             self._is_flowing = pending <= CONNECTIONS or len(self._arrivals) < CONNECTIONS
-            reached_ms = asked_ms if self._is_flowing else self._newest_ms
+            # Sources that wait for a connection get it in the order of their dates. The last ones
+            # may still be on their way when the wait has just ended.
+            reached_ms = asked_ms if was_flowing and self._is_flowing else self._newest_ms
             self._advance(reached_ms - _TRANSIT_MS, is_caught_up=False)
 
     def _record_error(self, error_date: datetime | None) -> None:
@@ -102,11 +105,8 @@ class WebhookTime:
         self._error_date = error_date
 
     def _advance(self, time_ms: int, *, is_caught_up: bool) -> None:
-        has_news = self._newest_ms > self._time_ms
         time_ms = max(time_ms, self._time_ms)
         self._stream.position = self._stream.position._replace(time_ms=time_ms)
-        if has_news:  # an idle bot spares the disk
-            self._stream.save()
         self._watermark.record(time_ms, is_caught_up=is_caught_up)
 
     async def _notice_silence(self) -> None:
@@ -141,6 +141,9 @@ class WebhookTime:
         """Give a chat its own watermark, unless the common one is right for it. Doesn't block."""
         now_ms = self._now_ms()
         self._contact_ms = now_ms
+        if self._saved_ms != self._time_ms:  # only with traffic, so an idle bot spares the disk
+            self._saved_ms = self._time_ms
+            self._stream.save()
         tg_chat_ids = set()
         for update in updates:
             tg_chat_id, _thread_id = locate_update(update) or (0, 0)
@@ -168,6 +171,6 @@ class WebhookTime:
 
 def _find_source(update: Json) -> _Source:
     if press := update.get("callback_query"):
-        return "presses", press["from"]["id"]
+        return "presses", press["from"].get("id", 0)
     tg_chat_id, _thread_id = locate_update(update) or (0, 0)
     return "messages" if "message" in update else "members", tg_chat_id

@@ -5,21 +5,30 @@ python-telegram-bot's parsing, which would multiply the CPU time per guess.
 """
 
 from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from cachetools import TTLCache
 
 from bot.telegram.client.telegram_client import TelegramClient
-from bot.telegram.inbound.parsing.envelopes import Envelope
+from bot.telegram.inbound.parsing.envelopes import Envelope, UpdateKind
 from bot.telegram.inbound.parsing.senders import read_typed_text
 from bot.telegram.inbound.routing.keypad import Keypad, Tap
-from bot.telegram.inbound.routing.waiting import Verdict, may_wait, read_lines, select_waiting
+from bot.telegram.inbound.routing.waiting import (
+    Candidate,
+    Verdict,
+    may_wait,
+    read_lines,
+    select_waiting,
+)
+from engine.game import parsing
 from engine.game.messages import Rejection
 from engine.game.model import Ban, ChatLocation
 from engine.service.core.context import Services
 from engine.service.core.requests import Outcome, Request
 from engine.service.core.updates import WAITS
 from engine.service.play import intake, validation
+from engine.service.play.miniapp_guesses import MiniAppGuess
 from engine.service.play.validation import GuessContext, TypedText, ValidGuess
 
 _Contexts = dict[Envelope, GuessContext]
@@ -27,12 +36,22 @@ _Verdicts = dict[Envelope, Verdict]
 
 
 class _Batch(NamedTuple):
-    """The texts and taps of a batch. Each has a request and a context."""
+    """The texts, taps and Mini App guesses of a batch. Each has a request and a context."""
 
     requests: dict[Envelope, Request]
     contexts: _Contexts
     texts: dict[Envelope, TypedText]
     taps: dict[Envelope, Tap]
+    miniapp_guesses: dict[Envelope, MiniAppGuess]
+
+    def is_code(self, envelope: Envelope) -> bool:
+        """Return whether a text or tap is a correct guess, even if it would be rejected now."""
+        round_ = self.contexts[envelope].round
+        if round_ is None:
+            return False
+        if text := self.texts.get(envelope):
+            return parsing.is_code(text.text, round_)
+        return self.taps[envelope].guess == round_.secret
 
 
 class Leftovers(NamedTuple):
@@ -75,9 +94,11 @@ class Guesses:
         changed = {each: new for each, new in contexts.items() if new != batch.contexts[each]}
         batch.contexts.update(changed)
         verdicts |= self._check(batch, changed)
-        waiting = select_waiting(
-            envelopes, urgent, lines, batch.contexts, verdicts, capacity=self._services.capacity
-        )
+        candidates = {
+            each: Candidate(batch.contexts[each], verdicts[each], partial(batch.is_code, each))
+            for each in unsure
+        }
+        waiting = select_waiting(envelopes, urgent, lines, candidates, self._services.capacity)
         return await self._finish(envelopes, batch, verdicts, waiting)
 
     async def accept_queued(self, envelopes: Sequence[Envelope]) -> Leftovers:
@@ -93,10 +114,15 @@ class Guesses:
         """Read the texts of players, and apply the taps to their drafts."""
         texts = {each: read_typed_text(each.content) for each in envelopes if each.may_be_guess}
         tapped = await self._keypad.read([each for each in envelopes if each.is_tap])
-        requests = tapped | {each: text.request for each, text in texts.items()}
+        from_miniapp = {
+            each: MiniAppGuess.decode(each.content)
+            for each in envelopes
+            if each.kind is UpdateKind.MINIAPP_GUESS
+        }
+        requests = tapped | {each: entry.request for each, entry in (texts | from_miniapp).items()}
         contexts = await self._read_contexts(requests)
         taps = await self._keypad.apply({each: contexts[each] for each in tapped})
-        return _Batch(requests, contexts, texts, {tap.envelope: tap for tap in taps})
+        return _Batch(requests, contexts, texts, {tap.envelope: tap for tap in taps}, from_miniapp)
 
     async def _read_contexts(self, requests: Mapping[Envelope, Request]) -> _Contexts:
         """Read the context of each guess, also under the old ID of a newly migrated supergroup.
@@ -123,12 +149,17 @@ class Guesses:
                 self._former_tg_chat_ids[envelope.tg_chat_id] = former_tg_chat_id
 
     def _check(self, batch: _Batch, contexts: _Contexts) -> _Verdicts:
-        """Validate the texts, and the taps that send a guess."""
+        """Validate everything but the taps that send no guess."""
         clock = self._services.clock
         verdicts: _Verdicts = {}
         for envelope, context in contexts.items():
             if text := batch.texts.get(envelope):
                 verdicts[envelope] = validation.check_text(context, text, clock)
+            elif guess := batch.miniapp_guesses.get(envelope):
+                verdict = validation.check_emoji_ids(
+                    context, guess.round_id, guess.emoji_ids, clock
+                )
+                verdicts[envelope] = verdict
             elif (tap := batch.taps[envelope]).guess is not None:
                 amended = tap.amend(context)
                 verdict = validation.check_emoji_ids(amended, tap.edit.round_id, tap.guess, clock)
@@ -157,7 +188,7 @@ class Guesses:
             rejected={
                 each: each.add_rejection(rejection)
                 for each, rejection in rejected.items()
-                if each not in taps
+                if each in batch.texts
             },
             waiting={
                 each: taps[each].build_waiting() if each in taps else each.add_field(WAITS, ())

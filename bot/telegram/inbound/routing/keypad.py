@@ -148,6 +148,7 @@ class Keypad:
             envelope = tap.envelope
             if toast := await self._build_toast(tap, results.get(envelope)):
                 received_ms = envelope.content[RECEIVED]
+                toast = toast._replace(round_id=tap.edit.round_id)
                 self._toasts.show(envelope.tg_chat_id, tap.edit.press, toast, received_ms)
                 shown += 1
         self._services.metrics.updates.labels(Outcome.ACCEPTED).inc(shown)

@@ -76,6 +76,7 @@ class LostPresses:
         return self._latest_ms
 
     def restart_all_drafts(self) -> None:
+        """Record a loss that may concern anybody. Doesn't block."""
         self.add({_ANYBODY: self._date_loss()})
 
     def add(self, losses: Losses) -> None:

@@ -8,8 +8,9 @@ All state is read from the queue, so every bot process decides alike.
 """
 
 import asyncio
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from bot.telegram.inbound.parsing.envelopes import Envelope, read_envelope
 from engine.game.messages import Rejection
@@ -28,6 +29,16 @@ class Line:
 
     commands: int = 0
     guesses: int = 0
+    round_changes: int = 0
+    """How many of the commands are /newgame or /endgame."""
+
+
+class Candidate(NamedTuple):
+    """A guess that may have to wait. ``is_code`` parses it again, so call it only if needed."""
+
+    context: GuessContext
+    verdict: Verdict
+    is_code: Callable[[], bool]
 
 
 def may_wait(context: GuessContext, verdict: Verdict) -> bool:
@@ -49,7 +60,8 @@ async def read_line(services: Services, tg_chat_id: int) -> Line:
     """
     queued = await updates.read_ordered_updates(services, tg_chat_id)
     if len(queued) >= services.capacity.waiting:
-        return Line(commands=await updates.count_ordered_updates(services, tg_chat_id))
+        count = await updates.count_ordered_updates(services, tg_chat_id)
+        return Line(commands=count, round_changes=count)
     line = Line()
     for update in queued:
         envelope = read_envelope(update)
@@ -57,6 +69,7 @@ async def read_line(services: Services, tg_chat_id: int) -> Line:
             line.guesses += 1
         elif not envelope.is_rejected:
             line.commands += 1
+            line.round_changes += envelope.changes_round
     return line
 
 
@@ -64,9 +77,7 @@ def select_waiting(
     envelopes: Sequence[Envelope],
     urgent: Collection[Envelope],
     lines: Mapping[int, Line],
-    contexts: Mapping[Envelope, GuessContext],
-    verdicts: Mapping[Envelope, Verdict],
-    *,
+    candidates: Mapping[Envelope, Candidate],
     capacity: Capacity,
 ) -> set[Envelope]:
     """Return the guesses of a batch that must wait. ``urgent`` are its urgent commands."""
@@ -75,8 +86,10 @@ def select_waiting(
         line = lines.get(envelope.tg_chat_id)
         if line is None:
             continue
-        if envelope in verdicts:
-            if _must_wait(envelope, contexts[envelope], verdicts[envelope], line, capacity):
+        if envelope in candidates:
+            is_late = updates.SENT in envelope.content and not envelope.is_press
+            limit = capacity.waiting_late if is_late else capacity.waiting
+            if _must_wait(candidates[envelope], line, limit):
                 waiting.add(envelope)
                 line.guesses += 1
         elif envelope in urgent or (envelope.is_private and not envelope.is_for_intake):
@@ -84,18 +97,17 @@ def select_waiting(
     return waiting
 
 
-def _must_wait(
-    envelope: Envelope, context: GuessContext, verdict: Verdict, line: Line, capacity: Capacity
-) -> bool:
+def _must_wait(candidate: Candidate, line: Line, limit: int) -> bool:
+    context, verdict, is_code = candidate
     length = line.commands + line.guesses
     if isinstance(verdict, ValidGuess) and verdict.may_decide and length:
         return True  # however long the line, or a flood would let a copy of the code overtake
-    is_late = updates.SENT in envelope.content
-    if length >= (capacity.waiting_late if is_late else capacity.waiting):
-        return False
     if _is_unreachable(context):
-        return verdict is not None
-    return bool(line.commands) and not isinstance(verdict, ValidGuess)
+        has_reason = verdict is not None
+    else:
+        has_reason = bool(line.commands) and not isinstance(verdict, ValidGuess)
+    # A queued command such as /resume may still let a rejected code win.
+    return has_reason and (length < limit or is_code())
 
 
 def _is_unreachable(context: GuessContext) -> bool:

@@ -76,9 +76,9 @@ async def test_expired_score_in_the_backlog_is_saved_instead_of_sent(
     services: Services, toasts: Toasts, bot: RecordingBot
 ) -> None:
     received_ms = services.clock.now_ms() - 15_000
-    toasts.show(BUSY, Press(1, "late"), Toast("50%", is_score=True), received_ms)
+    toasts.show(BUSY, Press(1, "late"), Toast("50%", is_score=True, round_id="GAM1"), received_ms)
     key = redis_keys.missed_score(BUSY, 1)
-    assert await wait_until(lambda: services.redis.get(key), "the score is saved") == b"50%"
+    assert await wait_until(lambda: services.redis.get(key), "the score is saved") == b"GAM1\t50%"
     assert "late" not in bot.press_ids
 
 
@@ -102,3 +102,17 @@ async def test_delayed_score_shows_one_that_was_missed_after_its_press(
     toasts.show(QUIET, Press(1, "delayed"), first._replace(text="20%"), now_ms - 5_000)
     await wait_until(lambda: "delayed" in bot.texts, "the press is answered")
     assert bot.texts["delayed"] == "10%  ·  20%"
+
+
+@pytest.mark.parametrize(("round_id", "text"), [("GAM1", "10%  ·  🍎"), ("GAM2", "🍎")])
+async def test_missed_score_is_shown_only_in_its_round(
+    toasts: Toasts, bot: RecordingBot, services: Services, *, round_id: str, text: str
+) -> None:
+    now_ms = services.clock.now_ms()
+    score = Toast("10%", is_score=True, round_id="GAM1")
+    toasts.show(QUIET, Press(1, "expired"), score, now_ms - 16_000)
+    key = redis_keys.missed_score(QUIET, 1)
+    await wait_until(lambda: services.redis.exists(key), "the score is saved")
+    toasts.show(QUIET, Press(1, "next"), Toast("🍎", round_id=round_id), now_ms)
+    await wait_until(lambda: "next" in bot.texts, "the press is answered")
+    assert bot.texts["next"] == text

@@ -1,6 +1,7 @@
 """Presses that were lost or shed never leave a guess that nobody entered."""
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 
 import pytest
 
@@ -11,18 +12,41 @@ from testbed.fake_telegram import Chat, User
 from testbed.room import Room, score_all
 from testbed.waiting import wait_until
 from tests.bot.running import build_poller, make_settings
+from tests.bot.telegram.blocking import block
 from tests.bot.telegram.inbound.entry import build_press, build_tapped_guess
 from tests.support.tasks import running
 
 
-async def poll_in_new_process(room: Room, chat: Chat) -> None:
+@asynccontextmanager
+async def polling(room: Room, chat: Chat) -> AsyncIterator[None]:
+    """Poll as a new process, and fetch everything before leaving."""
     telegram = chat.telegram
     async with open_bot(make_settings(telegram)) as bot:
         await bot.initialize()
-        async with running(build_poller(room.services, bot).run):
+        poller = build_poller(room.services, bot)
+        await poller._inbox.blocklist.refresh()
+        async with running(poller.run):
+            yield
             await wait_until(lambda: not telegram.updates, "the bot has fetched everything")
         await room.services.background.cancel()
+
+
+async def poll_in_new_process(room: Room, chat: Chat) -> None:
+    async with polling(room, chat):
+        pass
     await score_all(room.services)
+
+
+async def lose_an_update(chat: Chat, user: User) -> None:
+    for _ in range(2):
+        chat.telegram.updates.next_id += 1
+        await chat.send(user, "Hello")
+        await chat.telegram.updates.wait_until_acknowledged()
+
+
+async def press_guess_after(room: Room, chat: Chat, user: User, keys: Sequence[int]) -> str:
+    *_, guess = await tap_keys(room, chat, user, [*keys, "g"])
+    return await chat.telegram.presses[guess["callback_query"]["id"]].answer
 
 
 async def tap_keys(room: Room, chat: Chat, user: User, keys: Sequence[int | str]) -> list[Json]:
@@ -82,5 +106,52 @@ async def test_damaged_position_does_not_stop_polling(
 ) -> None:
     await playing.services.redis.set(redis_keys.LAST_UPDATE, "oops")
     await build_tapped_guess(playing, group, ben)
+    await poll_in_new_process(playing, group)
+    assert await playing.is_over()
+
+
+async def test_draft_starts_anew_after_the_queue_at_telegram_was_full(
+    playing: Room, group: Chat, ben: User, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("testbed.fake_telegram.updates._MAX_PENDING", 300)
+    monkeypatch.setattr("bot.telegram.inbound.routing.lost_presses.NEARLY_FULL", 270)
+    for _ in range(298):
+        await group.send(ben, "Hello")
+    await tap_keys(playing, group, ben, [3, 2, 1, 0, "g", 2, 3])  # only the first two fit
+    async with polling(playing, group):
+        await wait_until(lambda: not group.telegram.updates, "the bot has caught up")
+        await tap_keys(playing, group, ben, [1, 0, "g"])
+    assert await score_all(playing.services) == 0
+
+
+async def test_toast_says_that_a_draft_is_empty_once_a_loss_has_cleared_it(
+    playing: Room, group: Chat, ben: User
+) -> None:
+    async with polling(playing, group):
+        await lose_an_update(group, ben)
+        assert await press_guess_after(playing, group, ben, [0, 1, 2]) == "Tap 4 emoji first"
+
+
+async def test_short_draft_is_kept_in_a_round_that_started_after_a_loss(
+    playing: Room, group: Chat, ben: User
+) -> None:
+    async with polling(playing, group):
+        await lose_an_update(group, ben)
+        await playing.post("/endgame")
+        await playing.post("/newgame")
+        assert "One more emoji" in await press_guess_after(playing, group, ben, [0, 1, 2])
+        await tap_keys(playing, group, ben, [3, "g"])
+    await score_all(playing.services)
+    assert await playing.is_over()
+
+
+async def test_dropped_press_leaves_the_drafts_in_other_chats_alone(
+    playing: Room, group: Chat, ben: User
+) -> None:
+    blocked = group.telegram.group("Blocked", ben)
+    await block(playing.services, blocked)
+    await tap_keys(playing, group, ben, [0, 1])
+    await tap_keys(playing, blocked, ben, [0])
+    await tap_keys(playing, group, ben, [2, 3, "g"])
     await poll_in_new_process(playing, group)
     assert await playing.is_over()

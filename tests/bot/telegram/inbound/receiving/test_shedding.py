@@ -17,7 +17,7 @@ from engine.service.core.context import Services
 from engine.service.core.metrics import ExceededLimit, Metrics
 from engine.service.operators.overview import read_overview
 from engine.service.operators.status import RoomState
-from testbed.fake_telegram import Chat, FakeTelegram, User
+from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
 from testbed.room import Room, score_all
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot, build_poller, make_settings
@@ -449,3 +449,22 @@ def test_shedding_works_with_reduced_poll_size(group: Chat, ana: User) -> None:
     for start in range(0, len(flood), 10):
         read += shedder.shed(flood[start : start + 10], now_ms=0, limit=10)
     assert len(read) == 2_000
+
+
+@pytest.mark.parametrize(("earlier_count", "wins"), [(2, True), (20, False)])
+async def test_code_is_spared_unless_its_sender_is_faster_than_a_person(
+    services: Services, playing: Room, group: Chat, ben: User, *, earlier_count: int, wins: bool
+) -> None:
+    telegram = group.telegram
+    telegram.updates.on_poll = lambda *_: telegram.faults.append(
+        Fault("getWebhookInfo", status=500)
+    )
+    now_s = services.clock.calendar_ms() // 1_000
+    type_wrong = partial(type_texts, group, text=await playing.wrong(), date_s=now_s)
+    updates = type_wrong(create_crowd(telegram, 3_500), 3_500) + type_wrong([ben], earlier_count)
+    updates += type_texts(group, [ben], 1, f"Is it {await playing.secret()}?", date_s=now_s)
+    await queue_at_telegram(telegram, updates + type_wrong(create_crowd(telegram, 100), 100))
+    await fetch_all(services, telegram)
+    await score_all(services)
+    assert read_counter(services, "rejections", bound="shed_texts") > 1_000
+    assert await playing.is_over() == wins

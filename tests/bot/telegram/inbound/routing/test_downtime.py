@@ -193,7 +193,7 @@ async def test_copy_of_the_code_does_not_overtake_a_full_line(
     assert await list_winners(playing) == ["Ben"]
 
 
-async def test_press_is_dated_while_an_outage_keeps_the_bot_from_polling(
+async def test_code_tapped_in_time_wins_although_an_outage_keeps_the_bot_from_polling(
     playing: Room, group: Chat, ben: User, pass_time: PassTime, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     telegram = group.telegram
@@ -207,9 +207,9 @@ async def test_press_is_dated_while_an_outage_keeps_the_bot_from_polling(
                 outage.setattr(inbox, "_is_outage", lambda: True)
                 await group.send(ben, "Hello")
                 await wait_until(lambda: poller._offset, "the last poll has returned")
-                *_, guess = await build_tapped_guess(playing, group, ben)
-                await wait_until(lambda: guess["update_id"] in inbox._first_seen_ms, "it is dated")
-                pass_time(11 * 60_000)
+                pass_time(9 * 60_000)
+                await build_tapped_guess(playing, group, ben)
+                pass_time(2 * 60_000)
             await wait_until(playing.services.guesses.count_jobs, "the guess is accepted")
         await playing.services.background.cancel()
     await score_all(playing.services)
@@ -271,7 +271,7 @@ async def test_guess_that_was_rejected_in_its_turn_is_not_judged_again_after_a_c
     assert await score_all(services) == 0
 
 
-async def test_press_keeps_the_time_when_it_first_arrived_during_an_outage(
+async def test_press_is_in_time_although_it_is_redelivered_after_an_outage(
     inbox: Inbox,
     playing: Room,
     group: Chat,
@@ -341,3 +341,33 @@ async def test_first_code_wins_behind_a_backlog_of_several_pages(
     await deliver(inbox, playing.services, updates)
     (over,) = await playing.messages(RoundOver)
     assert (over.winner, over.guesses) == ("Ana", 1_201)
+
+
+async def test_presses_that_look_late_get_no_higher_caps(
+    inbox: Inbox, playing: Room, group: Chat, ben: User
+) -> None:
+    *keys, guess = [
+        each["callback_query"]["data"] for each in await build_tapped_guess(playing, group, ben)
+    ]
+    for _ in range(60):
+        await inbox.store_poll(
+            [await build_press(group, ben, data) for data in [*keys[::-1], guess]]
+        )
+    assert await playing.services.guesses.count_jobs() == 50
+
+
+@pytest.mark.parametrize("count", [5_600, 20_000])
+@pytest.mark.slow
+async def test_backlog_of_one_member_is_bounded_and_locks_nobody_else_out(
+    inbox: Inbox, playing: Room, group: Chat, ana: User, ben: User, *, count: int
+) -> None:
+    backlog = build_updates(group, ana, await playing.wrong(), count)
+    for update in backlog:
+        update["message"]["date"] -= 60
+    for poll in batched(backlog, 100, strict=False):
+        await inbox.store(poll)
+    texts = [await playing.wrong(1), await playing.wrong(2), await playing.secret()]
+    await inbox.store([build_message(group, ben, text, after_s=10) for text in texts])
+    assert await playing.services.guesses.count_jobs() == min(count, 12_000) + 3
+    await score_all(playing.services)
+    assert await list_winners(playing) == ["Ben"]

@@ -166,23 +166,20 @@ async def test_code_sent_before_a_deadline_during_downtime_wins(
         assert await read_winner(group) == "Ana"
 
 
-async def test_press_is_in_time_if_a_later_message_was(
-    playing: Room, group: Chat, run_bot: RunBot, ana: User, ben: User
-) -> None:
-    await send_code(playing, group, ana, "tapped")
-    await send_code(playing, group, ben)
-    await move_into_the_past(playing, group, sent_s=7_300, deadline_s=7_200)
-    async with run_bot():
-        assert await read_winner(group) == "Ana"
-
-
 @in_both_modes
-@pytest.mark.parametrize("way", ["typed", "tapped"])
+@pytest.mark.parametrize(("way", "deadline_s"), [("typed", 60), ("tapped", 160)])
 async def test_code_sent_after_the_deadline_does_not_win(
-    playing: Room, group: Chat, run_bot: RunBot, ana: User, *, update_mode: str, way: str
+    playing: Room,
+    group: Chat,
+    run_bot: RunBot,
+    ana: User,
+    *,
+    update_mode: str,
+    way: str,
+    deadline_s: int,
 ) -> None:
     await send_code(playing, group, ana, way)
-    await move_into_the_past(playing, group, sent_s=30, deadline_s=60)
+    await move_into_the_past(playing, group, sent_s=30, deadline_s=deadline_s)
     async with run_bot(**choose_public_address(update_mode)):
         await wait_until(playing.is_over, "the round has expired")
     assert (await playing.round()).winner_id is None
@@ -213,12 +210,6 @@ async def test_round_waits_for_a_bot_as_long_as_telegram_keeps_its_updates(
     assert await playing.is_over()
 
 
-@pytest.fixture
-async def due_round(playing: Room) -> None:
-    async with playing.services.database.transaction() as sql:
-        await rounds.update(sql, (await playing.round()).id, deadline_ms=1)
-
-
 async def read_saved_watermark(services: Services) -> int:
     await asyncio.gather(*services.background._tasks)
     return int(await services.redis.get(redis_keys.WATERMARK) or 0)
@@ -243,48 +234,6 @@ async def test_round_expires_while_webhook_updates_arrive_but_their_status_is_un
         telegram.faults.append(Fault("getWebhookInfo", times=1_000, retry_after_s=600))
         await move_into_the_past(playing, group, sent_s=0, deadline_s=-1)
         await wait_until(is_over_after_talk, "the round has expired", poll_ms=100)
-
-
-@pytest.mark.parametrize("delay_s", [0, 60])
-async def test_webhook_reports_a_backlog_only_while_messages_arrive_late(
-    group: Chat, run_bot: RunBot, ana: User, monkeypatch: pytest.MonkeyPatch, *, delay_s: int
-) -> None:
-    reports = []
-    monkeypatch.setattr(Watermark, "record", lambda *_, is_caught_up: reports.append(is_caught_up))
-    monkeypatch.setattr("bot.telegram.inbound.receiving.webhook.CHECK_S", 600)
-    telegram = group.telegram
-    async with run_bot(**choose_public_address("webhook")):
-        webhook = await wait_until(lambda: telegram.updates.webhook, "the webhook is set")
-        message = group.create_message(ana, "Hello").to_dict()
-        message["date"] -= delay_s
-        await webhook.post({"update_id": 1, "message": message})
-        await wait_until(lambda: reports, "the arrival is reported")
-    assert reports == [not delay_s]
-
-
-@pytest.mark.usefixtures("due_round")
-@pytest.mark.parametrize(
-    ("pending", "saved_ms"),
-    [([], 120_000), ([900, 900, 950], 120_000), ([900, 800, 700], 0)],
-    ids=["unknown", "standing", "shrinking"],
-)
-async def test_backlog_at_telegram_holds_the_watermark_back_unless_it_is_a_flood(
-    services: Services, pending: list[int], saved_ms: int
-) -> None:
-    watermark = Watermark(services)
-    for number, at_ms in enumerate((100_000, 110_000, 120_000)):
-        watermark.record(at_ms, is_caught_up=False)
-        if pending:
-            watermark.record_backlog(pending[number])
-    assert await read_saved_watermark(services) == saved_ms
-
-
-@pytest.mark.usefixtures("due_round")
-async def test_outage_during_a_backlog_does_not_count_as_a_flood(services: Services) -> None:
-    watermark = Watermark(services)
-    for at_ms in (100_000, 200_000):
-        watermark.record(at_ms, is_caught_up=False)
-    assert await read_saved_watermark(services) == 0
 
 
 async def test_poller_reports_a_backlog_until_it_has_fetched_all_updates(

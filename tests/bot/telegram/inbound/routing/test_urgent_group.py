@@ -5,7 +5,7 @@ import pytest
 from bot.telegram.client.api import Json
 from bot.telegram.inbound.parsing.sanitizer import sanitize_update
 from bot.telegram.inbound.routing.inbox import Inbox
-from engine.game.messages import HelpPage
+from engine.game.messages import HelpPage, Rejection
 from engine.service.core.context import Services
 from engine.service.core.directory import read_room_at
 from engine.service.core.updates import urgent_group_of_chat
@@ -15,11 +15,14 @@ from testbed.room import OLGA, Room, score_all
 from testbed.waiting import wait_until
 from tests.bot.telegram.inbound.entry import (
     build_crowd_updates,
+    build_press,
     build_updates,
     handle_all,
     handling,
     is_paused,
+    look_up_admins,
     open_inbox,
+    read_counter,
 )
 
 
@@ -33,10 +36,28 @@ def take_pending(telegram: FakeTelegram) -> list[Json]:
 async def test_flood_of_newgame_commands_mostly_stays_out_of_the_way_of_admins(
     inbox: Inbox, services: Services, group: Chat
 ) -> None:
+    await look_up_admins(services, inbox, group)
     for _ in range(2):
         await inbox.store(build_crowd_updates(group, "/newgame", people=40, each=1))
+    await inbox.store(build_updates(group, group.owner, "/endgame"))
     urgent = urgent_group_of_chat(group.id)
-    assert (await services.updates.of(urgent).inspector.depth(urgent)).waiting == 50
+    assert (await services.updates.of(urgent).inspector.depth(urgent)).waiting == 50 + 1
+    assert await services.updates.count_jobs() == 50 + 1, "none may overtake in the regular group"
+    assert read_counter(services, "rejections", bound="commands") == 30
+
+
+async def test_crowd_that_presses_next_round_gets_answers_and_no_flood_notice(
+    inbox: Inbox, services: Services, group: Chat
+) -> None:
+    await look_up_admins(services, inbox, group)
+    crowd = [group.telegram.user("Player") for _ in range(80)]
+    await inbox.store([await build_press(group, user, "/newgame") for user in crowd])
+    await handle_all(services, inbox)
+    answers = [press.answer for press in group.telegram.presses.values()]
+    await wait_until(lambda: all(answer.done() for answer in answers), "all presses are answered")
+    room = Room(services, group.id)
+    assert (await room.round()).number == 1
+    assert not await room.messages(Rejection)
 
 
 async def test_pause_does_not_wait_for_the_command_slot_of_a_members_newgame(

@@ -1,0 +1,214 @@
+"""Deadlines and timed pauses follow the time of the updates that the bot has read."""
+
+import pytest
+from sqlalchemy import select
+
+from engine.store.tables import guesses
+from testbed.fake_telegram import Chat
+from tests.bot.telegram.inbound.entry import build_press, is_paused
+from tests.system.restart.evening import Evening, Setup, StartEvening
+from tests.system.restart.stepped_bot import UpdateMode
+
+in_both_modes = pytest.mark.parametrize("mode", ["polling", "webhook"])
+GROUP = Setup("group", {})
+
+
+async def wait(evening: Evening, wait_s: int) -> None:
+    """Let time pass while the bot keeps up."""
+    evening.pass_time(wait_s)
+    await evening.bot.finish()
+
+
+async def crawl(evening: Evening, duration_s: int, *actions: str) -> None:
+    """Each second, send some updates, and receive one poll or post."""
+    for _ in range(duration_s):
+        evening.pass_time(1)
+        await evening.do("Member", *actions)
+        await evening.bot.receive_some()
+
+
+def find_chat(evening: Evening) -> Chat:
+    return evening.bot.telegram.chats[evening.room.location.tg_chat_id]
+
+
+@in_both_modes
+async def test_code_tapped_in_time_wins_after_a_restart_without_any_message(
+    start_evening: StartEvening, mode: UpdateMode
+) -> None:
+    evening = await start_evening(GROUP, mode)
+    await wait(evening, 590)
+    await evening.do("Member", "tap code")
+    evening.pass_time(60)
+    await evening.bot.miss_updates()
+    await evening.bot.restart()
+    await evening.bot.finish()
+    assert await evening.read_first_winner() == "Member"
+
+
+@in_both_modes
+async def test_code_tapped_after_the_deadline_does_not_win_while_the_bot_keeps_up(
+    start_evening: StartEvening, mode: UpdateMode
+) -> None:
+    evening = await start_evening(GROUP, mode)
+    await wait(evening, 601)
+    await evening.do("Member", "tap code")
+    await wait(evening, 0)
+    assert await evening.read_first_winner() is None
+
+
+async def test_press_is_dated_by_the_message_before_it(start_evening: StartEvening) -> None:
+    evening = await start_evening(GROUP, "polling")
+    evening.pass_time(605)
+    await evening.do("Member", "talk elsewhere", "tap code")
+    await wait(evening, 10)
+    assert await evening.read_first_winner() is None
+
+
+@in_both_modes
+async def test_resume_button_takes_no_time_from_the_round_after_a_restart(
+    start_evening: StartEvening, mode: UpdateMode
+) -> None:
+    evening = await start_evening(GROUP, mode)
+    await evening.do("Admin", "/pause")
+    await wait(evening, 0)
+    evening.pass_time(1_000)
+    chat = find_chat(evening)
+    await build_press(chat, chat.owner, "/resume")
+    await evening.bot.restart()
+    await wait(evening, 0)
+    round_ = await evening.room.round()
+    assert round_.deadline_ms == evening.bot.clock.now_ms() + 600_000
+
+
+@pytest.mark.parametrize(("action", "winner"), [("type code", "Member"), ("type wrong", None)])
+async def test_deadline_follows_the_dates_in_a_backlog_that_never_shrinks(
+    start_evening: StartEvening, *, action: str, winner: str | None
+) -> None:
+    evening = await start_evening(Setup("group", {"poll_size": 1}), "polling")
+    await wait(evening, 565)
+    await crawl(evening, 30, "talk elsewhere", "talk elsewhere")
+    await evening.do("Member", action)
+    await crawl(evening, 28, "talk elsewhere", "talk elsewhere")
+    assert not await evening.room.is_over()
+    await crawl(evening, 8, "talk elsewhere", "talk elsewhere")
+    await evening.bot.score()
+    await crawl(evening, 12, "talk elsewhere", "talk elsewhere")
+    assert await evening.room.is_over()
+    assert await evening.read_first_winner() == winner
+
+
+@pytest.mark.parametrize("action", ["type code", "tap code"])
+async def test_code_wins_after_the_backoff_of_the_webhook_although_other_posts_arrive(
+    start_evening: StartEvening, action: str
+) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    await wait(evening, 590)
+    await evening.do("Member", action)
+    evening.pass_time(30)
+    await evening.bot.miss_updates()
+    await crawl(evening, 32, "talk elsewhere")
+    await evening.bot.finish()
+    assert await evening.read_first_winner() == "Member"
+
+
+async def test_one_failed_post_delays_deadlines_only_briefly(start_evening: StartEvening) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    await wait(evening, 599)
+    await evening.do("Member", "talk elsewhere")
+    await evening.bot.miss_updates()
+    await crawl(evening, 6, "talk elsewhere")
+    assert evening.bot.pending
+    assert await evening.room.is_over()
+
+
+async def test_webhook_backlog_of_one_chat_delays_no_pause_or_deadline_of_another(
+    start_evening: StartEvening,
+) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    await evening.do("Admin", "/pause 5")
+    await wait(evening, 0)
+    await wait(evening, 290)
+    await evening.do("Member", *["talk elsewhere"] * 150)
+    await crawl(evening, 14)
+    assert not await is_paused(evening.room)
+    evening.pass_time(585)
+    await crawl(evening, 16)
+    assert await evening.room.is_over()
+
+
+@pytest.mark.parametrize("way", ["type", "tap"])
+async def test_webhook_backlog_of_a_chat_delays_its_own_deadline(
+    start_evening: StartEvening, way: str
+) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    await wait(evening, 595)
+    await evening.do("Member", *[f"{way} wrong"] * 8, f"{way} code")
+    if way == "tap":  # presses have no date, so only an outage shows that they are late
+        evening.pass_time(3)
+        await evening.bot.miss_updates()
+    for _ in range(45):
+        await crawl(evening, 1)
+        await evening.bot.score()
+    assert await evening.read_first_winner() == "Member"
+
+
+async def test_deadline_waits_while_all_connections_of_the_webhook_are_busy(
+    start_evening: StartEvening,
+) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    bot = evening.bot
+    await wait(evening, 595)
+    await evening.do("Member", "type code")
+    for _ in range(250):
+        chat = bot.telegram.supergroup("Other", find_chat(evening).owner)
+        message = await chat.send(chat.owner, "Hello")
+        message.update["message"]["date"] = bot.clock.date_s - 1
+    evening.pass_time(20)
+    for _ in range(2):
+        for update in bot.pending[1:101]:
+            await bot.post(update)
+        await bot.receive_some()
+    await bot.post(bot.pending[0])
+    await bot.finish()
+    assert await evening.read_first_winner() == "Member"
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize(("outage_s", "guess_count"), [(130, 1), (20, 2)])
+async def test_presses_form_no_other_guess_if_the_webhook_may_have_lost_one(
+    start_evening: StartEvening, *, restarts: bool, outage_s: int, guess_count: int
+) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    bot = evening.bot
+    chat = find_chat(evening)
+    round_ = await evening.room.round()
+    digits = round_.id.removeprefix("GAM")
+    keys = [f"t{digits}:{round_.keyboard.index(each)}" for each in round_.secret[::-1]]
+    await build_press(chat, chat.owner, keys[0])
+    await wait(evening, 1)
+    presses = [await build_press(chat, chat.owner, key) for key in [*keys[1:], f"g{digits}"]]
+    for key in [*keys, f"g{digits}"]:
+        await build_press(chat, chat.owner, key)
+    evening.pass_time(outage_s)
+    if outage_s > 120:
+        bot.telegram.updates.acknowledge(presses[0])
+    await bot.miss_updates()
+    if restarts:
+        await bot.restart()
+    await bot.finish()
+    async with bot.services.database.reading() as sql:
+        scored = (await sql.execute(select(guesses.c.emoji_ids))).scalars()
+    assert list(scored) == [" ".join(round_.secret[::-1])] * guess_count
+
+
+async def test_draft_survives_a_quick_restart_of_a_quiet_webhook(
+    start_evening: StartEvening,
+) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    await wait(evening, 300)
+    await evening.do("Member", "tap code")
+    await evening.bot.post(evening.bot.pending[0])
+    await evening.bot.run_timers()
+    await evening.bot.restart()
+    await evening.bot.finish()
+    assert await evening.read_first_winner() == "Member"
