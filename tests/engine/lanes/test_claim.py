@@ -220,6 +220,18 @@ async def test_audit_finds_and_repairs_manual_edits(lanes: Lanes, redis: Redis) 
     assert sum([len(await lanes.claim(5, 60_000)) for _ in range(10)]) == 26
 
 
+async def test_audit_returns_jobs_to_their_lane_in_arrival_order(
+    lanes: Lanes, redis: Redis
+) -> None:
+    job_ids = [job(number) for number in range(600)]  # a smaller hash keeps its order
+    await lanes.enqueue_many([Submission(room(1), job_id, b"") for job_id in job_ids])
+    await redis.delete(f"{BASE}g:{room(1)}:pending")
+    await lanes.audit(repair=True)
+    assert [
+        it.id for it in await lanes.inspector.browse(State.WAITING, room(1), count=600)
+    ] == job_ids
+
+
 async def test_audit_finds_damaged_keys_among_many_others(lanes: Lanes, redis: Redis) -> None:
     await redis.mset({f"unrelated:{number}": "" for number in range(5_000)})
     await redis.mset({f"{BASE}g:{room(number)}:turns": "foreign" for number in range(20)})
