@@ -64,6 +64,7 @@ def start_and_read_keys(data_dir: Path) -> set[bytes]:
         (INCREMENT, lambda content: content + ZEROS),
         (INCREMENT, lambda content: content + HALF_COMMAND + ZEROS),
         (INCREMENT, lambda content: content + HALF_TRANSACTION + ZEROS),
+        (INCREMENT, lambda content: content + HALF_TRANSACTION),
         (MANIFEST, None),
         (MANIFEST, lambda _: ZEROS),
         (MANIFEST, lambda content: content.splitlines(keepends=True)[0]),
@@ -122,6 +123,17 @@ def test_trailing_zeros_are_trimmed_after_power_loss_during_aof_rewrite(data_dir
         f"file {newer.name} seq 10 type i\n"
     )
     assert start_and_read_keys(data_dir) == ALL_KEYS | {b"fourth"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("missing_bytes", [1, 7, 14, 15, 20, 38, 39, 50])
+def test_torn_transaction_is_never_replayed(data_dir: Path, missing_bytes: int) -> None:
+    torn = (HALF_TRANSACTION + b"*1\r\n$4\r\nEXEC\r\n")[:-missing_bytes]
+    apply(lambda content: content + torn, data_dir / FOLDER / INCREMENT)
+    with EmbeddedValkey(data_dir) as server, Redis.from_url(server.url) as client:
+        client.set("fourth", 1)
+        client.pipeline().set("fifth", 1).set("sixth", 1).execute()
+    assert start_and_read_keys(data_dir) == ALL_KEYS | {b"fourth", b"fifth", b"sixth"}
 
 
 def test_startup_fails_if_manifest_is_lost_during_aof_rewrite(data_dir: Path) -> None:
