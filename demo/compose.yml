@@ -51,8 +51,9 @@ services:
       postgres: {condition: service_healthy}
 
   valkey:
-    image: valkey/valkey:9.1.2
-    command: [valkey-server, --appendonly, "yes", --save, "", --loglevel, warning]
+    image: valkey/valkey:9.2.2
+    command: [valkey-server, --appendonly, "yes", --appendfsync, always, --save, "",
+              --loglevel, warning]
     tmpfs: [/data]
     healthcheck: {test: [CMD, valkey-cli, -e, ping], interval: 1s, retries: 60}
 
