@@ -19,7 +19,6 @@ _SLOTS: Final = 16_384
 _READY_S: Final = 30
 _OPTIONS: Final = {
     "bind": "127.0.0.1",
-    "appendfsync": "no",
     "cluster-enabled": "yes",
     "cluster-node-timeout": "2000",  # as docs/cluster.md advises
     "cluster-require-full-coverage": "no",

@@ -24,7 +24,6 @@ SENTINEL_PASSWORD: Final = "s3cret-sentinels"  # noqa: S105 - for servers on loo
 _READY_MS: Final = 30_000
 _NODE_OPTIONS: Final = {
     "bind": "127.0.0.1",
-    "appendfsync": "no",
     "repl-diskless-sync-delay": "0",
     "shutdown-timeout": "0",
     "masterauth": PASSWORD,
@@ -63,6 +62,14 @@ class Sentinels:
         """Return whether the first node has become a replica."""
         port, *_ = self.nodes
         return bool(_execute(port, PASSWORD, "INFO")["role"] == "slave")
+
+    def execute(self, port: int, *command: str | int) -> Any:
+        """Run a command on a node or a sentinel."""
+        return _execute(port, PASSWORD if port in self.nodes else SENTINEL_PASSWORD, *command)
+
+    def kill_node(self, port: int) -> None:
+        """End a node without a shutdown."""
+        _send_signal(self.nodes[port], signal.SIGKILL)
 
     def freeze_first_machine(self) -> None:
         """Stop the primary and a sentinel without closing connections, as a power cut does."""
@@ -105,8 +112,8 @@ async def run_sentinels(data_dir: Path) -> AsyncIterator[Sentinels]:
 
 
 def _send_signal(node: EmbeddedValkey, number: signal.Signals) -> None:
-    assert node.pid is not None
-    os.kill(node.pid, number)
+    if node.pid is not None:  # a test may have killed it
+        os.kill(node.pid, number)
 
 
 def _is_in_sync(port: int) -> bool:
