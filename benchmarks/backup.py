@@ -1,15 +1,14 @@
-"""Times ``backup`` and ``restore`` on a large PostgreSQL database, while groups keep playing.
+"""Times ``backup`` and ``restore`` on large databases, while groups keep playing.
 
 To choose the number of guesses, run ``python -m benchmarks.backup GUESSES``.
 """
 
 import asyncio
 import os
-import shutil
 import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from itertools import cycle
 from pathlib import Path
 from typing import Final
@@ -24,6 +23,7 @@ from benchmarks.players import Group
 from benchmarks.processes import PROCESSES, open_installation, read_resident_bytes
 from bot.errors import ProgramError
 from engine.store.database import Database
+from engine.store.urls import build_sqlite_url
 from testbed.fake_telegram import FakeTelegram
 from testbed.installation import Installation
 from testbed.servers.tools import provide_postgres
@@ -69,8 +69,9 @@ END $$
 def measure(*, is_quick: bool, guess_count: int = 1_000_000) -> Iterator[Figure]:
     async def collect() -> list[Figure]:
         await fill(installation, 1_000 if is_quick else guess_count)
-        figures = [each async for each in time_backups(installation, 1 if is_quick else 15)]
-        return figures + [each async for each in time_restores(installation)]
+        async with FakeTelegram(is_unlimited=True) as telegram:
+            figures = time_commands(installation, telegram, idle_s=1 if is_quick else 15)
+            return [each async for each in figures]
 
     with open_installation() as installation:
         yield from uvloop.run(collect())
@@ -85,47 +86,68 @@ async def fill(installation: Installation, guess_count: int) -> None:
     await sql.close()
 
 
-async def time_backups(installation: Installation, idle_s: int) -> AsyncIterator[Figure]:
-    home = installation.home
-    urls = {"REDIS_URL": installation.valkey.url, "DATABASE_URL": installation.database_url}
-    pg_dump = [str(provide_postgres() / "pg_dump"), "-Ox", "-f", "game.sql", urls["DATABASE_URL"]]
-    async with FakeTelegram(is_unlimited=True) as telegram:
-        installation.set_environment(telegram.url, telegram.token)
-        for name in PROCESSES["PostgreSQL"]:
-            await installation.start(name)
-        database = Database(installation.database_url)
-        groups = [Group(telegram, database) for _ in range(_GROUP_COUNT)]
-        for group in groups:
-            await group.open_round()
-        await database.close()
-        _, p95_s = await _play_during(groups, asyncio.sleep(idle_s))
-        yield Figure("no backup: quiet-room p95 latency", p95_s, "s")
-        for name, command, file in (
-            ("pg_dump", pg_dump, "game.sql"),
-            ("backup", _build_command("backup"), "game.zip"),
-        ):
-            figures, p95_s = await _play_during(groups, _run(name, command, home, urls))
-            for figure in figures:
-                yield figure
-            yield Figure(f"{name}: quiet-room p95 latency", p95_s, "s")
-            yield Figure(f"{name}: file size", (home / file).stat().st_size / 1e6, "MB")
-        await asyncio.to_thread(installation.stop)
+async def time_commands(
+    installation: Installation, telegram: FakeTelegram, *, idle_s: int
+) -> AsyncIterator[Figure]:
+    home, postgres, redis_url = installation.home, installation.postgres, installation.valkey.url
+    source = {"REDIS_URL": redis_url, "DATABASE_URL": installation.database_url}
+    sqlite = {"REDIS_URL": f"{redis_url}?db=1", "DATABASE_URL": build_sqlite_url(home / "game.db")}
+    copy_url, dump_url = (postgres.url(postgres.create_database()) for _ in range(2))
+    copy = {"REDIS_URL": f"{redis_url}?db=2", "DATABASE_URL": copy_url}
+    tools = provide_postgres()
+    pg_dump = [str(tools / "pg_dump"), "-Fc", installation.database_url, "-f", "game.dump"]
+    pg_restore = [str(tools / "pg_restore"), "-d", dump_url, "game.dump"]
+
+    backups = {"pg_dump -Fc": pg_dump, "backup of PostgreSQL": _build_command("backup")}
+    async with _run_bot(installation, telegram, PROCESSES["PostgreSQL"], source) as groups:
+        async for figure in _time_backups(groups, backups, home, source, idle_s):
+            yield figure
+    for name, command, urls in (
+        ("pg_restore", pg_restore, {}),
+        ("restore into PostgreSQL", _build_command("restore"), copy),
+        ("restore into SQLite", _build_command("restore"), sqlite),
+    ):
+        for figure in await _run(name, command, home, urls):
+            yield figure
+    backups = {"backup of SQLite": _build_command("backup", "sqlite.zip")}
+    async with _run_bot(installation, telegram, PROCESSES["SQLite"], sqlite) as groups:
+        async for figure in _time_backups(groups, backups, home, sqlite, idle_s):
+            yield figure
 
 
-async def time_restores(installation: Installation) -> AsyncIterator[Figure]:
-    home = installation.home
-    postgres = installation.postgres
-    external = {
-        "REDIS_URL": f"{installation.valkey.url}?db=1",
-        "DATABASE_URL": postgres.url(postgres.create_database()),
-    }
-    for figure in await _run("restore into SQLite", _build_command("restore"), home, {}):
-        yield figure
-    for figure in await _run("backup of SQLite", _build_command("backup", "2.zip"), home, {}):
-        yield figure
-    await asyncio.to_thread(shutil.rmtree, home / ".data")
-    for figure in await _run("restore into PostgreSQL", _build_command("restore"), home, external):
-        yield figure
+@asynccontextmanager
+async def _run_bot(
+    installation: Installation, telegram: FakeTelegram, names: Sequence[str], urls: dict[str, str]
+) -> AsyncIterator[list[Group]]:
+    """Start the processes, and yield groups that have an open round."""
+    installation.set_environment(telegram.url, telegram.token, **urls)
+    for name in names:
+        await installation.start(name)
+    database = Database(urls["DATABASE_URL"])
+    groups = [Group(telegram, database) for _ in range(_GROUP_COUNT)]
+    for group in groups:
+        await group.open_round()
+    await database.close()
+    yield groups
+    await asyncio.to_thread(installation.stop)
+
+
+async def _time_backups(
+    groups: Sequence[Group],
+    commands: dict[str, list[str]],
+    home: Path,
+    urls: dict[str, str],
+    idle_s: int,
+) -> AsyncIterator[Figure]:
+    """Run commands whose last argument is the file that they write."""
+    _, p95_s = await _play_during(groups, asyncio.sleep(idle_s))
+    yield Figure("no backup: quiet-room p95 latency", p95_s, "s")
+    for name, command in commands.items():
+        figures, p95_s = await _play_during(groups, _run(name, command, home, urls))
+        for figure in figures:
+            yield figure
+        yield Figure(f"{name}: quiet-room p95 latency", p95_s, "s")
+        yield Figure(f"{name}: file size", (home / command[-1]).stat().st_size / 1e6, "MB")
 
 
 def _build_command(verb: str, file: str = "game.zip") -> list[str]:

@@ -1,157 +1,100 @@
-"""The backup format: a zip archive with a manifest, the SQLite database and a Redis key dump.
+"""The backup format: a zip archive with a manifest, a Redis key dump and a CSV file per table.
 
-The data of PostgreSQL is stored as a SQLite file too, so any backup restores into any setup.
+Versions up to 0.23.0 wrote a SQLite file instead of the tables. ``bot/cli/backup_reader.py`` reads
+all formats.
 """
 
-import asyncio
-import json
-import os
-import re
-import shutil
-import zlib
+import io
+from datetime import UTC, datetime
 from importlib.metadata import version
-from pathlib import Path
-from typing import Any, Final, NamedTuple
-from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile
+from typing import IO, Final
+from zipfile import ZIP_ZSTANDARD, ZipFile
 
-from bot.cli.progress import read_with_progress, show_progress
-from bot.errors import ProgramError
-from bot.runtime import redis_dump, valkey
-from bot.runtime.startup import SQLITE_FILE
-from bot.settings import Settings
-from engine.lanes.clients import connect
-from engine.store.sqlite import find_corruption
+from pydantic import BaseModel, ConfigDict
 
-_MANIFEST: Final = "manifest.json"
+from bot.runtime import redis_dump
+from engine.lanes import RedisClient
+from engine.store.database import Database
+from migrations.export import Snapshot, open_snapshot
+
+MANIFEST: Final = "manifest.json"
 KEYS: Final = "redis.jsonl"
-_SNAPSHOT: Final = "valkey.rdb"
-"""Backups of versions 0.2 to 0.5 hold this file instead of the manifest and the key dump."""
-_READ_ERRORS: Final = (
-    OSError,
-    BadZipFile,
-    zlib.error,
-    EOFError,
-    KeyError,
-    RuntimeError,
-    TypeError,
-    ValueError,
-)
+_COMPRESSION_LEVEL: Final = 1
+"""Higher levels take longer, and make these rows hardly smaller."""
 
 
-class Unpacked(NamedTuple):
-    """The contents of an extracted backup.
+class SavedTable(BaseModel):
+    """The columns of a table's CSV file, in order, and the number of its rows."""
+
+    model_config = ConfigDict(frozen=True)
+
+    columns: list[str]
+    rows: int
+
+
+class Versioned(BaseModel):
+    """The part of a manifest that every later format will have too."""
+
+    model_config = ConfigDict(frozen=True, hide_input_in_errors=True)
+
+    version: str
+
+
+class Manifest(Versioned):
+    """Describes a backup. Older ones have only the version and ``was_running``.
 
     Attributes:
-        database: Path to the SQLite file.
-        keys: Path to the Redis key dump, in the format used by ``redis_dump``.
-        was_running: Whether the bot was running during the backup. If so, the messages in the saved
-            outbox have probably been sent already.
-        job_count: Number of guesses and updates in the key dump.
-        checksum: The CRCs of the archive members, used to identify this backup.
+        was_running: Whether the bot was running, so that the chats have seen a later state.
+        redis_commands: The number of lines in the key dump.
     """
 
-    database: Path
-    keys: Path
     was_running: bool
-    job_count: int
-    checksum: str
-
-    @property
-    def database_url(self) -> str:
-        """The URL of the SQLite file."""
-        return f"sqlite:///{self.database}"
+    taken_at: datetime | None = None
+    revision: str | None = None
+    redis_commands: int | None = None
+    tables: dict[str, SavedTable] = {}
 
 
-def pack(folder: Path, *, was_running: bool) -> Path:
-    """Compress the key dump and the SQLite file in ``folder``, and return the archive path."""
-    manifest = {"version": version("codemojex"), "was_running": was_running}
-    file = folder / "backup.zip"
-    with file.open("wb") as output:
-        # The default compression level takes over twice as long, to save about a tenth.
-        with ZipFile(output, "w", ZIP_DEFLATED, compresslevel=1) as archive:
-            archive.writestr(_MANIFEST, json.dumps(manifest))
-            archive.write(folder / KEYS, KEYS)
-            with (
-                read_with_progress("Compressing", folder / SQLITE_FILE) as database,
-                archive.open(SQLITE_FILE, "w", force_zip64=True) as member,
-            ):
-                shutil.copyfileobj(database, member)
-        output.flush()
-        os.fsync(output.fileno())
-    return file
+def name_member(table_name: str) -> str:
+    """Return the name of a table's file in the archive."""
+    return f"tables/{table_name}.csv"
 
 
-def unpack(settings: Settings, file: Path, folder: Path) -> Unpacked:
-    """Extract a backup into ``folder`` and validate it.
+async def write(
+    output: IO[bytes], redis: RedisClient, database: Database, *, was_running: bool
+) -> None:
+    """Stream a backup into ``output``.
 
     Raises:
-        ProgramError: If the file is unreadable, corrupt or from a newer version, or if the
-            disk is full.
+        ProgramError, CorruptFileError, WrongSchemaError: If a server's data can't be copied whole.
     """
-    try:
-        with read_with_progress("Extracting", file) as data, ZipFile(data) as archive:
-            unpacked = _extract(settings, archive, folder)
-    except _READ_ERRORS as error:
-        raise ProgramError(
-            f"cannot restore {file} ({error}); check that it is a complete backup, and that there "
-            "is enough disk space to extract it"
-        ) from None
-    with show_progress("Checking the database"):
-        corruption = find_corruption(unpacked.database)
-    if corruption is not None:
-        raise ProgramError(
-            f"the database in {file} is damaged ({corruption}); restore an older backup"
+    taken_at = datetime.now(UTC)
+    with (
+        ZipFile(output, "w", ZIP_ZSTANDARD, compresslevel=_COMPRESSION_LEVEL) as archive,
+        io.TextIOWrapper(archive.open(KEYS, "w", force_zip64=True), "ascii") as keys,
+    ):
+        # Save the queues first. Scoring moves guesses from there to the database, so the opposite
+        # order could miss a guess in both copies.
+        redis_commands = await redis_dump.save_keys(redis, keys)
+        async with open_snapshot(database) as snapshot:
+            redis_commands += await redis_dump.save_deletions(redis, keys)
+            keys.close()
+            tables = await _write_tables(archive, snapshot)
+        manifest = Manifest(
+            version=version("codemojex"),
+            was_running=was_running,
+            taken_at=taken_at,
+            revision=snapshot.revision,
+            redis_commands=redis_commands,
+            tables=tables,
         )
-    return unpacked
+        archive.writestr(MANIFEST, manifest.model_dump_json(indent=2))
 
 
-def _extract(settings: Settings, archive: ZipFile, folder: Path) -> Unpacked:
-    if _SNAPSHOT in archive.namelist():
-        _convert_snapshot(settings, archive, folder)
-        was_running = True  # only a running bot could write this format
-    else:
-        was_running = _read_manifest(archive)["was_running"]
-        archive.extract(KEYS, folder)
-    archive.extract(SQLITE_FILE, folder)
-    return Unpacked(
-        database=folder / SQLITE_FILE,
-        keys=folder / KEYS,
-        was_running=was_running,
-        job_count=redis_dump.check_commands(folder / KEYS),
-        checksum="-".join(str(member.CRC) for member in archive.infolist()),
-    )
-
-
-def _read_manifest(archive: ZipFile) -> dict[str, Any]:
-    manifest: dict[str, Any] = json.loads(archive.read(_MANIFEST))
-    if _parse_version(manifest["version"]) > _parse_version(version("codemojex")):
-        raise ProgramError(
-            f"{archive.filename} was created by Codemojex {manifest['version']}, which is newer "
-            f"than this version ({version('codemojex')}); upgrade first"
-        )
-    return manifest
-
-
-def _convert_snapshot(settings: Settings, archive: ZipFile, folder: Path) -> None:
-    """Dump the keys of the archive's snapshot into ``folder``."""
-
-    async def save_keys(redis_url: str) -> None:
-        async with connect(redis_url) as redis:
-            await redis_dump.save_keys(redis, folder / KEYS)
-
-    # Load it as an RDB file, because Valkey would run any commands in an append-only file.
-    options = {"appendonly": "no", "dbfilename": _SNAPSHOT, "sanitize-dump-payload": "yes"}
-    archive.extract(_SNAPSHOT, folder)
-    binary = settings.valkey_server or valkey.provide_server()
-    try:
-        with valkey.EmbeddedValkey(folder, binary=binary, options=options) as server:
-            asyncio.run(save_keys(server.url))
-    except ProgramError as error:
-        raise ProgramError(
-            f"cannot load the snapshot in {archive.filename}; restore another backup, or set "
-            f"CODEMOJEX_VALKEY_SERVER to the server that wrote it. The cause: {error}"
-        ) from None
-
-
-def _parse_version(text: str) -> list[int]:
-    return [int(number) for number in re.findall(r"\d+", text)]
+async def _write_tables(archive: ZipFile, snapshot: Snapshot) -> dict[str, SavedTable]:
+    tables = {}
+    for name, table in snapshot.tables.items():
+        with archive.open(name_member(name), "w", force_zip64=True) as member:
+            rows = await snapshot.export(table, member.write)
+        tables[name] = SavedTable(columns=table.c.keys(), rows=rows)
+    return tables

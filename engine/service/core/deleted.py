@@ -14,7 +14,7 @@ from engine.lanes.server import read_keys
 from engine.service.core.context import Services
 from engine.store.bans import hash_account
 
-_TTL_MS: Final = HOUR_MS
+TTL_MS: Final = HOUR_MS
 """The record must expire before the purge that follows a deletion. See ``purge.py``."""
 
 
@@ -25,7 +25,7 @@ class AccountDeletedError(Exception):
 async def record_deletion(services: Services, tg_user_id: int) -> None:
     """Invalidate the requests that a user has made so far. Call this before deleting their data."""
     key = _build_key(tg_user_id)
-    await write_even_if_full(services.redis, "SET", key, services.clock.now_ms(), "PX", _TTL_MS)
+    await write_even_if_full(services.redis, "SET", key, services.clock.now_ms(), "PX", TTL_MS)
 
 
 async def read_deletion_times(services: Services, tg_user_ids: Sequence[int]) -> list[int]:

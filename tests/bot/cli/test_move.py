@@ -4,11 +4,10 @@ import asyncio
 import json
 import shutil
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 from itertools import cycle
 from pathlib import Path
 from subprocess import Popen
-from tempfile import TemporaryDirectory
 from typing import Any, Final
 from zipfile import ZipFile
 
@@ -18,15 +17,18 @@ from alembic.command import upgrade
 from pydantic import SecretStr
 from redis.asyncio import Redis
 
-from bot.cli import archive
+from bot.cli.backup_reader import open_backup
+from bot.cli.restore import _copy
+from bot.errors import ProgramError
 from bot.process import serve_telegram
+from bot.runtime import redis_dump
 from bot.runtime.installation import read_installation
+from bot.runtime.redis_dump import load_keys
 from bot.runtime.startup import connect_database, open_services
 from bot.runtime.valkey import EmbeddedValkey
 from bot.runtime.valkey_files import FOLDER
 from bot.settings import load_settings
 from engine import redis_keys
-from engine.game.messages import BoardUpdate
 from engine.lanes import State
 from engine.service.core.context import Services
 from engine.service.core.requests import Outcome
@@ -35,19 +37,19 @@ from engine.service.workers.scoring import score_guesses
 from engine.store.installation import Installation
 from engine.store.tables import chats, metadata
 from migrations.run import _config, open_transaction
+from migrations.schema import has_newest_schema
 from testbed.fake_telegram import Chat, FakeTelegram
 from testbed.room import ANA, BEN, MIRA, Room, score_all, unsent
 from testbed.servers.cluster import Cluster
 from testbed.servers.postgres import PostgresServer
 from testbed.servers.sentinel import run_sentinels
 from testbed.servers.tools import provide_redis_7, require
-from testbed.waiting import wait_until
 from tests.bot.cli import program
 from tests.bot.running import HOME, make_settings, open_home
 from tests.bot.telegram.inbound.entry import build_updates, open_inbox
 from tests.engine.service.daily.playing import play, private_chat
 from tests.engine.service.deleting import finish_deletions, press_delete
-from tests.support.services import claim, contents, dead_letter_all, queue_updates
+from tests.support.services import claim, dead_letter_all, queue_updates
 
 pytestmark = [
     pytest.mark.slow,
@@ -160,8 +162,7 @@ async def test_move_to_postgres_preserves_all_rows_guesses_updates_and_messages(
 
     assert (await codemojex("backup game.zip", **EMBEDDED)).error == ""
     done = await codemojex("restore game.zip")
-    assert done.error == ""
-    assert ["rounds", "2", "2"] in [line.split() for line in done.out.splitlines()]
+    assert (done.error, done.out.count("\n")) == ("", 1)
 
     urls = {"redis_url": SecretStr(redis_url), "database_url": SecretStr(database_url)}
     settings = make_settings(telegram, calls_per_second=0, **urls)
@@ -200,14 +201,14 @@ async def test_move_to_postgres_preserves_all_rows_guesses_updates_and_messages(
 
 
 @pytest.mark.usefixtures("backup")
-async def test_live_backup_restores_into_a_cluster_and_reposts_boards(
+async def test_live_backup_restores_into_a_cluster(
     codemojex: Run, tmp_path: Path, database_url: str
 ) -> None:
     with Cluster(tmp_path / "cluster") as cluster:
         assert (await codemojex("restore game.zip", REDIS_URL=cluster.url)).error == ""
         async with open_services(load_settings(), cluster.url, database_url) as services:
-            assert contents(await unsent(services)) == [BoardUpdate(is_new=True)]
-            assert await score_all(services) == 1
+            assert await unsent(services) == []
+            assert (await Room(services).round()).guess_count == 1
 
 
 async def test_move_to_postgres_handles_nul_byte_in_chat_title(
@@ -248,7 +249,10 @@ async def test_bad_file_or_setting_is_rejected_before_anything_is_written(
     assert not list(backup.parent.glob(".codemojex-*"))
 
 
-@pytest.mark.parametrize("option", [("appendonly", "no"), ("maxmemory-policy", "allkeys-lru")])
+@pytest.mark.parametrize(
+    "option",
+    [("appendonly", "no"), ("appendfsync", "everysec"), ("maxmemory-policy", "allkeys-lru")],
+)
 @pytest.mark.usefixtures("backup")
 async def test_restore_rejects_a_redis_that_the_bot_would_reject(
     codemojex: Run, redis: Redis, database_url: str, option: tuple[str, str]
@@ -270,16 +274,17 @@ async def test_only_an_unfinished_restore_is_overwritten(
     assert (await codemojex("restore game.zip")).error == ""
     assert "point DATABASE_URL to an empty" in (await codemojex("restore game.zip")).error
     other_database = postgres.url(postgres.create_database())
-    await redis.delete(redis_keys.INSTALLATION)  # a queued guess also counts as game data
+    await redis.delete(redis_keys.INSTALLATION)
+    await redis.hset("emq:{cm}:jobs", "job", "")  # a queued guess also counts as game data
     refused = await codemojex("restore game.zip", DATABASE_URL=other_database)
     assert "point REDIS_URL to an empty" in refused.error
     assert await list_tables(other_database) == []
+    await redis.delete("emq:{cm}:jobs")
 
     await redis.set(redis_keys.RESTORE, "copying")  # the SQL rows are from another restore
     assert "point DATABASE_URL to an empty" in (await codemojex("restore game.zip")).error
-    with TemporaryDirectory() as folder:
-        checksum = archive.unpack(load_settings(), backup, Path(folder)).checksum
-    await redis.set(redis_keys.RESTORE, checksum)  # killed right after the commit
+    with open_backup(load_settings(), backup) as opened:
+        await redis.set(redis_keys.RESTORE, opened.checksum)  # killed right after the commit
     assert "has not finished" in (await codemojex("worker")).error
     assert "already copied and verified all data" in (await codemojex("restore game.zip")).out
     assert not await redis.exists(redis_keys.RESTORE)
@@ -289,40 +294,30 @@ async def test_interrupted_restore_blocks_startup_until_it_is_rerun(
     codemojex: Run, backup: Path, redis: Redis, redis_url: str, database_url: str
 ) -> None:
     shutil.rmtree(backup.parent / HOME)
-    await codemojex("migrate")
-    async with connect_database(database_url) as database, database.transaction() as sql:
-        await sql.execute(sa.text("SET LOCAL idle_in_transaction_session_timeout = 0"))
-        await sql.execute(sa.text("LOCK TABLE rounds IN SHARE MODE"))
-        assert "run the same command again" in (await codemojex("restore game.zip")).error
-        await redis.delete(redis_keys.INSTALLATION)
-        assert "has not finished" in (await codemojex("up")).error
-        restoring = asyncio.ensure_future(codemojex("restore game.zip"))
-        await wait_until(lambda: redis.exists(redis_keys.INSTALLATION), "Redis is being loaded")
-        restoring.cancel()  # kills it
-        with suppress(asyncio.CancelledError):
-            await restoring
+    await redis.config_set("maxmemory", 1)
+    assert "run the same command again" in (await codemojex("restore game.zip")).error
+    await redis.config_set("maxmemory", 0)
+    assert await list_tables(database_url) == []
     assert "has not finished" in (await codemojex("up")).error
     assert (await codemojex("restore game.zip")).error == ""
-    assert not list(backup.parent.glob(".codemojex-*"))
     async with open_services(load_settings(), redis_url, database_url) as services:
-        assert await score_all(services) == 1
+        assert (await Room(services).round()).guess_count == 1
 
 
 @pytest.mark.parametrize("lost_key", [redis_keys.RESTORE, "emq:{cm}:jobs"])
-@pytest.mark.usefixtures("backup")
 async def test_restore_commits_nothing_if_redis_loses_keys_meanwhile(
-    codemojex: Run, redis: Redis, database_url: str, lost_key: str
+    backup: Path, redis_url: str, database_url: str, monkeypatch: pytest.MonkeyPatch, lost_key: str
 ) -> None:
-    await codemojex("migrate")
-    async with connect_database(database_url) as database:
-        async with database.transaction() as sql:
-            await sql.execute(sa.text("SET LOCAL idle_in_transaction_session_timeout = 0"))
-            await sql.execute(sa.text("LOCK TABLE rounds IN SHARE MODE"))
-            restoring = asyncio.ensure_future(codemojex("restore game.zip"))
-            await wait_until(lambda: redis.exists(redis_keys.heartbeat(2)), "Redis is loaded")
-            await redis.delete(lost_key)
-        assert "run the same command again" in (await restoring).error
-        assert await read_installation(database) is None
+    async def load_and_lose(redis: Redis, lines: Iterator[str]) -> None:
+        await load_keys(redis, lines)
+        await redis.delete(lost_key)
+
+    monkeypatch.setattr(redis_dump, "load_keys", load_and_lose)
+    urls = {"redis_url": SecretStr(redis_url), "database_url": SecretStr(database_url)}
+    settings = load_settings().model_copy(update=urls)
+    with open_backup(settings, backup) as opened, pytest.raises(ProgramError, match="lost data"):
+        await _copy(settings, opened, opened.check_keys())
+    assert await list_tables(database_url) == []
 
 
 async def test_backup_fails_if_queues_are_in_an_external_redis(
@@ -404,13 +399,8 @@ async def test_backup_of_busy_external_servers_keeps_each_accepted_guess_once(
     async with open_home(tmp_path / HOME) as services:
         assert not await services.redis.exists("another program")
         assert await services.guesses.audit() == []
-        assert contents(await unsent(services)) == [BoardUpdate(is_new=True)] * len(rooms)
-
-        async def is_all_scored() -> bool:
-            await score_all(services)
-            return await services.guesses.count_jobs() == 0
-
-        await wait_until(is_all_scored, "the leases of the backup have ended")
+        assert await unsent(services) == []
+        assert await services.guesses.count_jobs() == 0
         assert await services.redis.keys("emq:{cm}:g:*:pending") == []
         rows = await read_rows(services)
     assert {f"-{number}:1000" for number in range(1, 31)} <= {
@@ -436,7 +426,7 @@ async def test_restore_makes_a_queue_that_changed_during_the_backup_consistent(
         await services.redis.hdel("emq:{cm}:jobs", job.id)
         keys = ("ring", "served", "paused", f"g:{room_ids[1]}:pending")
         await services.redis.delete(*(f"emq:{{cm}}:{key}" for key in keys))
-        await codemojex("backup game.zip", **EMBEDDED)
+    await codemojex("backup game.zip", **EMBEDDED)
     shutil.rmtree(tmp_path / HOME)
     assert (await codemojex("restore game.zip", **EMBEDDED)).error == ""
     async with open_home(tmp_path / HOME) as services:
@@ -448,15 +438,22 @@ async def test_restore_makes_a_queue_that_changed_during_the_backup_consistent(
 
 
 async def test_backup_of_postgres_with_pending_migrations_is_restored(
-    codemojex: Run, tmp_path: Path, database_url: str
+    codemojex: Run, tmp_path: Path, redis_url: str, database_url: str, postgres: PostgresServer
 ) -> None:
     async with connect_database(database_url) as database, open_transaction(database) as old:
         await old.run_sync(lambda sql: upgrade(_config(sql), "0012"))
         await old.exec_driver_sql("INSERT INTO installation VALUES (true, 'ours', 4242)")
     assert (await codemojex("backup game.zip")).error == ""
+    other = {
+        "REDIS_URL": f"{redis_url}?db=1",
+        "DATABASE_URL": postgres.url(postgres.create_database()),
+    }
+    assert (await codemojex("restore game.zip", **other)).error == ""
     assert (await codemojex("restore game.zip", **EMBEDDED)).error == ""
-    async with open_home(tmp_path / HOME) as services:
-        assert await read_installation(services.database) == Installation("ours", 4242)
+    for url in (other["DATABASE_URL"], f"sqlite:///{tmp_path / HOME}/codemojex.sqlite"):
+        async with connect_database(url) as database:
+            assert await has_newest_schema(database)
+            assert await read_installation(database) == Installation("ours", 4242)
 
 
 async def test_failed_backup_leaves_no_file(

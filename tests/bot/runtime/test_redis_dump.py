@@ -1,21 +1,26 @@
 """Redis keys are dumped in pages, in an order that loses no job."""
 
+import io
 import json
 from pathlib import Path
 from typing import Final
 
+import pytest
 from redis.asyncio import Redis
 
+from bot.errors import ProgramError
 from bot.runtime import redis_dump
 from engine import redis_keys
 from engine.lanes import connect
+from testbed.servers.cluster import Cluster
 
 VALUES: Final = [b"\xff\0%d" % number for number in range(2_000)]
 
 
 async def save(redis_url: str, file: Path) -> None:
     async with connect(redis_url) as redis:
-        await redis_dump.save_keys(redis, file)
+        with file.open("w") as lines:
+            await redis_dump.save_keys(redis, lines)
 
 
 async def test_large_binary_keys_of_each_type_are_restored_with_their_expiry(
@@ -29,7 +34,9 @@ async def test_large_binary_keys_of_each_type_are_restored_with_their_expiry(
     await redis.set("codemojex:string", b"", pxat=4_000_000_000_000)
     await save(redis_url, tmp_path / "keys")
     await redis.flushall()
-    await redis_dump.load_keys(redis, tmp_path / "keys")
+    lines = (tmp_path / "keys").read_text().splitlines()
+    assert redis_dump.check_commands(lines).commands == len(lines)
+    await redis_dump.load_keys(redis, lines)
     assert dict(await redis.zrange("codemojex:zset", 0, -1, withscores=True)) == scores
     assert await redis.hgetall("codemojex:hash") == dict(zip(VALUES, VALUES, strict=True))
     assert await redis.smembers("codemojex:set") == set(VALUES)
@@ -48,3 +55,63 @@ async def test_keys_are_saved_in_the_order_in_which_work_moves(
     commands = map(json.loads, (tmp_path / "keys").read_text().splitlines())
     keys = list(dict.fromkeys(key for _, key, *_ in commands))
     assert (len(keys), keys[-2:]) == (1_003, jobs)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        '["ACL", "SETUSER", "eve"]',
+        '["ACL SETUSER", "codemojex:b", "on"]',
+        '["EVAL", "", 0]',
+        "7",
+        "[]",
+        '["UNLINK", "another program"]',
+        '["UNLINK", "codemojex:b", "another program"]',
+        '["SET", "another program", "value"]',
+        '["PEXPIREAT", "another program", 1]',
+        f'["UNLINK", "{redis_keys.RESTORE}"]',
+        '["SET", "codemojex:b"]',
+        '["SET", "codemojex:b", "value", "GET"]',
+        '["SET", "codemojex:b", "\\u20ac"]',
+        '["HSET", "codemojex:b", "field"]',
+        '["HSET", "codemojex:a", "field", "value"]',
+        '["ZADD", "codemojex:b", "nan", "member"]',
+        '["RPUSH", "codemojex:b", ["nested"]]',
+        '["PEXPIREAT", "codemojex:a", "soon"]',
+    ],
+)
+def test_foreign_or_malformed_command_is_rejected(line: str) -> None:
+    with pytest.raises(ValueError, match="line 2 "):
+        redis_dump.check_commands(['["SET", "codemojex:a", "value"]', line])
+
+
+class _MovingDump(io.StringIO):
+    """Moves the slot of the guess queue when the first line is written."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        super().__init__()
+        self._cluster = cluster
+
+    def write(self, text: str) -> int:
+        if not self.tell():
+            self._cluster.move_slot("cm")
+        return super().write(text)
+
+
+@pytest.mark.slow
+async def test_dump_fails_if_a_slot_moves(tmp_path: Path) -> None:
+    with Cluster(tmp_path) as cluster:
+        async with connect(cluster.url) as redis:
+            await redis.hset("emq:{cm}:jobs", "job", "payload")
+            await redis.set(redis_keys.INSTALLATION, "ours")
+            with pytest.raises(ProgramError, match="moved a slot"):
+                await redis_dump.save_keys(redis, _MovingDump(cluster))
+            assert await redis_dump.save_keys(redis, io.StringIO()) == 4
+
+            source = cluster.find_primary("cm")
+            target = min(set(cluster.list_primaries()) - {source})
+            slot = cluster.execute(source, "CLUSTER", "KEYSLOT", "cm")
+            target_id = cluster.execute(target, "CLUSTER", "MYID")
+            cluster.execute(source, "CLUSTER", "SETSLOT", slot, "MIGRATING", target_id)
+            with pytest.raises(ProgramError, match="is moving a slot"):
+                await redis_dump.save_keys(redis, io.StringIO())

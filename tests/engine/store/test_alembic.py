@@ -15,7 +15,6 @@ import sqlalchemy as sa
 from bot.runtime.startup import SQLITE_FILE
 from engine.service.core.context import Services
 from engine.store.tables import metadata
-from migrations.move import count_rows
 from testbed.room import ANA, Room
 from tests.bot.running import HOME
 from tests.engine.service.daily.playing import play_from
@@ -72,8 +71,12 @@ async def read_indexes(services: Services) -> set[str]:
 
 
 async def read_row_counts(services: Services) -> dict[str, int]:
+    counts = {}
     async with services.database.reading() as sql:
-        return await count_rows(sql)
+        for name, table in metadata.tables.items():
+            found = await sql.execute(sa.select(sa.func.count()).select_from(table))
+            counts[name] = found.scalar_one()
+    return counts
 
 
 @on_both

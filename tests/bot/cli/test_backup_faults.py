@@ -1,0 +1,174 @@
+"""Kills, full disks and odd file systems leave no partial backup, and no partial restore."""
+
+import asyncio
+import errno
+import fcntl
+import os
+import shutil
+import signal
+import sqlite3
+import stat
+import sys
+from asyncio.subprocess import DEVNULL, PIPE, Process
+from collections.abc import AsyncIterator
+from contextlib import closing
+from pathlib import Path
+from subprocess import Popen
+from typing import Final, NoReturn
+
+import pytest
+
+from bot.cli.scratch import create_whole
+from bot.errors import ProgramError
+from testbed.room import Room
+from testbed.waiting import wait_until
+from tests.bot.cli.program import run
+from tests.bot.running import HOME, open_home
+
+ROW_COUNT: Final = 300_000
+FILL: Final = f"""
+WITH RECURSIVE numbers(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < {ROW_COUNT})
+INSERT INTO commands SELECT hex(randomblob(16)), n FROM numbers
+"""  # noqa: S608 - a constant
+DATABASE: Final = HOME / "codemojex.sqlite"
+
+
+@pytest.fixture
+async def large_game(tmp_path: Path) -> AsyncIterator[Path]:
+    """The directory of running servers, whose backup takes long enough to be interrupted."""
+    async with open_home(tmp_path / HOME) as services:
+        await Room(services).post("/newgame")
+        with closing(sqlite3.connect(tmp_path / DATABASE)) as sqlite, sqlite:
+            sqlite.execute(FILL)
+        yield tmp_path
+
+
+@pytest.fixture
+async def target(program_server: Popen[str], large_game: Path) -> Path:
+    """An empty installation, with a backup."""
+    (large_game / "new").mkdir()
+    assert (await run(program_server, large_game, {}, "backup", "new/game.zip")).error == ""
+    return large_game / "new"
+
+
+async def start(folder: Path, *arguments: str, max_file_blocks: int | str = "unlimited") -> Process:
+    """Start a command. A limit on the size of files makes writes fail as a full disk does."""
+    command = [sys.executable, "-m", "bot.cli", *arguments]
+    script = f'ulimit -f {max_file_blocks} && exec "$@"'
+    return await asyncio.create_subprocess_exec(
+        "sh", "-c", script, "sh", *command, cwd=folder, stdout=DEVNULL, stderr=PIPE
+    )
+
+
+async def interrupt(process: Process, folder: Path, pattern: str, number: signal.Signals) -> None:
+    await wait_until(lambda: any(folder.glob(pattern)), f"{pattern} exists", 30_000, poll_ms=2)
+    process.send_signal(number)
+    _, error = await process.communicate()
+    assert process.returncode != 0
+    assert b"Traceback" not in error
+
+
+def list_leftovers(folder: Path) -> list[Path]:
+    return list(folder.rglob(".codemojex-*"))
+
+
+async def check_restore(program_server: Popen[str], target: Path) -> None:
+    assert (await run(program_server, target, {}, "restore", "game.zip")).error == ""
+    assert list_leftovers(target) == []
+    with closing(sqlite3.connect(target / DATABASE)) as sqlite:
+        assert sqlite.execute("SELECT count(*) FROM commands").fetchone() == (ROW_COUNT + 1,)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
+@pytest.mark.usefixtures("large_game")
+async def test_killed_backup_leaves_no_file_once_the_next_one_has_run(
+    program_server: Popen[str], tmp_path: Path, number: signal.Signals
+) -> None:
+    await interrupt(await start(tmp_path, "backup", "game.zip"), tmp_path, "*.partial", number)
+    assert not (tmp_path / "game.zip").exists()
+    assert len(list_leftovers(tmp_path)) == (number is signal.SIGKILL)
+    assert (await run(program_server, tmp_path, {}, "backup", "game.zip")).error == ""
+    assert list_leftovers(tmp_path) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
+@pytest.mark.parametrize("file", [".data/.codemojex-*/*.sqlite", f"{HOME}/appendonlydir", DATABASE])
+async def test_killed_restore_is_finished_by_the_next_one(
+    program_server: Popen[str], target: Path, file: str, number: signal.Signals
+) -> None:
+    await interrupt(await start(target, "restore", "game.zip"), target, str(file), number)
+    await check_restore(program_server, target)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("max_file_blocks", [1, 4_000])
+@pytest.mark.usefixtures("large_game")
+async def test_backup_onto_a_full_disk_leaves_no_file(tmp_path: Path, max_file_blocks: int) -> None:
+    process = await start(tmp_path, "backup", "game.zip", max_file_blocks=max_file_blocks)
+    _, error = await process.communicate()
+    assert (process.returncode, error.count(b"\n")) == (1, 1)
+    assert b"disk space" in error
+    assert not (tmp_path / "game.zip").exists()
+    assert list_leftovers(tmp_path) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("max_file_blocks", [1, 4_000])
+async def test_restore_onto_a_full_disk_changes_nothing(
+    program_server: Popen[str], target: Path, max_file_blocks: int
+) -> None:
+    process = await start(target, "restore", "game.zip", max_file_blocks=max_file_blocks)
+    _, error = await process.communicate()
+    assert (process.returncode, error.count(b"\n")) == (1, 1)
+    assert b"disk space" in error
+    assert not (target / HOME).exists()
+    await check_restore(program_server, target)
+
+
+async def test_restore_writes_nothing_beside_the_backup(
+    program_server: Popen[str], tmp_path: Path
+) -> None:
+    share = tmp_path / "share"
+    share.mkdir()
+    async with open_home(tmp_path / HOME):
+        await run(program_server, tmp_path, {}, "backup", "share/game.zip")
+    shutil.rmtree(tmp_path / HOME)
+    changed_ns = share.stat().st_mtime_ns  # permissions wouldn't stop root
+    for options in (["--check"], []):
+        assert (
+            await run(program_server, tmp_path, {}, "restore", *options, "share/game.zip")
+        ).code == 0
+    assert share.stat().st_mtime_ns == changed_ns
+
+
+def test_destination_needs_neither_locks_nor_a_synced_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: object) -> NoReturn:
+        raise OSError(errno.EINVAL, "not supported")
+
+    def sync_only_files(descriptor: int) -> None:
+        if stat.S_ISDIR(os.fstat(descriptor).st_mode):
+            refuse()
+
+    monkeypatch.setattr(fcntl, "flock", refuse)
+    monkeypatch.setattr(os, "fsync", sync_only_files)
+    with create_whole(tmp_path / "game.zip") as output:
+        output.write(b"whole")
+    assert (tmp_path / "game.zip").read_bytes() == b"whole"
+
+
+def test_second_backup_neither_deletes_nor_overwrites_the_first(tmp_path: Path) -> None:
+    def write_both() -> None:
+        with create_whole(tmp_path / "game.zip") as slow:
+            slow.write(b"slow")
+            with create_whole(tmp_path / "game.zip") as quick:
+                quick.write(b"quick")
+                assert len(list_leftovers(tmp_path)) == 2
+
+    with pytest.raises(ProgramError, match="already exists"):
+        write_both()
+    assert (tmp_path / "game.zip").read_bytes() == b"quick"
+    assert list_leftovers(tmp_path) == []
