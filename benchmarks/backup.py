@@ -122,7 +122,7 @@ async def _run_bot(
     """Start the processes, and yield groups that have an open round."""
     installation.set_environment(telegram.url, telegram.token, **urls)
     for name in names:
-        await installation.start(name)
+        await installation.start(name, timeout_s=600)  # it first checks the whole SQLite file
     database = Database(urls["DATABASE_URL"])
     groups = [Group(telegram, database) for _ in range(_GROUP_COUNT)]
     for group in groups:

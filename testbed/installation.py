@@ -85,7 +85,7 @@ class Installation:
             **settings,
         }
 
-    async def start(self, name: str) -> None:
+    async def start(self, name: str, timeout_s: int = _START_S) -> None:
         """Start ``up``, ``bot``, ``SECOND_BOT`` or a worker, and return once it is ready.
 
         The process ends with this one, even if this one is killed.
@@ -113,7 +113,7 @@ class Installation:
                 stderr=output,
                 start_new_session=True,
             )
-        deadline_s = time.monotonic() + _START_S
+        deadline_s = time.monotonic() + timeout_s
         while b"is ready" not in log.read_bytes()[seen:]:
             if self.processes[name].poll() is not None:
                 raise ProgramError(
@@ -121,7 +121,7 @@ class Installation:
                 )
             if time.monotonic() > deadline_s:
                 raise ProgramError(
-                    f"{name} was not ready within {_START_S} s; try again on a less busy machine"
+                    f"{name} was not ready within {timeout_s} s; try again on a less busy machine"
                 )
             await asyncio.sleep(0.01)
 
