@@ -6,12 +6,14 @@ from typing import Final
 
 from telegram.constants import KeyboardButtonStyle
 
+from bot.telegram.buttons.callback_data import MenuAction
 from bot.telegram.buttons.keyboards import Button, Keyboard, arrange, build_button
 from bot.texts import settings_menu
 from bot.texts.names import cut
 from bot.texts.translations import TRANSLATIONS
 from bot.texts.translator import Translator
 from engine.game import days, rules, zones
+from engine.game.nights import EVERY_DAY, NightTime
 from engine.game.settings import HOUR, MORNING, MORNING_HOUR, OFF, ON, Choice, MenuPage, Setting
 from engine.service.admin.settings import SettingsView
 
@@ -27,7 +29,8 @@ def build_menu_keyboard(translator: Translator, page: MenuPage, view: SettingsVi
     if page.setting is None:
         return _build_main_page(translator, view)
     rows = _build_page(translator, page.setting, page, view)
-    parent = MenuPage() if page.offset_minutes is None else MenuPage(Setting.ZONE)
+    is_second_step = page.offset_minutes is not None or page.weekday is not None
+    parent = MenuPage(page.setting) if is_second_step else MenuPage()
     back = build_button(translator.text("button_back"), parent)
     return [*rows, [back]]
 
@@ -54,7 +57,7 @@ def _build_main_page(translator: Translator, view: SettingsView) -> Keyboard:
     return rows + arrange(others, 2)
 
 
-def _build_page(
+def _build_page(  # noqa: C901 - one case per setting
     translator: Translator, setting: Setting, page: MenuPage, view: SettingsView
 ) -> Keyboard:
     text = translator.text
@@ -77,10 +80,10 @@ def _build_page(
             return arrange(_build_time_buttons(view.now_ms), 4)
         case Setting.DIGEST:
             current = OFF if view.chat.digest_hour is None else str(view.chat.digest_hour)
-            labels = {str(hour): f"{hour}:00" for hour in range(24)}
-            hours = _build_choices(setting, labels, current)
             no_digest = _build_choices(setting, {OFF: text("button_no_digest")}, current)
-            return [*arrange(hours, 4), no_digest]
+            return [*_build_hour_picker(setting, str, current), no_digest]
+        case Setting.NIGHT:
+            return _build_night_page(translator, page.weekday, view)
         case Setting.SIZE:
             labels = {name: settings_menu.render_size(translator, name) for name in rules.SIZES}
             current = view.chat.default_size or OFF
@@ -99,6 +102,31 @@ def _build_page(
             return _paginate(players, page, _label_by_numbers)
 
 
+def _build_hour_picker(setting: Setting, encode: Callable[[int], str], current: str) -> Keyboard:
+    labels = {encode(hour): f"{hour}:00" for hour in range(24)}
+    return arrange(_build_choices(setting, labels, current), 4)
+
+
+def _build_night_page(translator: Translator, weekday: int | None, view: SettingsView) -> Keyboard:
+    """Build the buttons for the day or, once that is chosen, for the hour."""
+    time = view.night.time if view.night else None
+    current = time.encode() if time else OFF
+    if weekday is not None:
+        return _build_hour_picker(
+            Setting.NIGHT, lambda hour: NightTime(weekday, hour).encode(), current
+        )
+    buttons = [
+        _build_option(
+            settings_menu.render_night_day(translator, each),
+            MenuPage(Setting.NIGHT, weekday=each),
+            is_current=time is not None and time.weekday == each,
+        )
+        for each in range(EVERY_DAY + 1)
+    ]
+    no_night = _build_choices(Setting.NIGHT, {OFF: translator.text("button_no_night")}, current)
+    return [*arrange(buttons, 2), no_night]
+
+
 def _label_players(setting: Setting, view: SettingsView) -> dict[str, str]:
     if setting is Setting.UNIGNORE:
         return {each.account_hash: cut(each.name, _MAX_NAME_LENGTH) for each in view.ignored}
@@ -112,15 +140,17 @@ def _label_players(setting: Setting, view: SettingsView) -> dict[str, str]:
 def _build_choices(
     setting: Setting, labels: dict[str, str], current: str | None = None
 ) -> list[Button]:
-    """Build a button per value. The current one gets a check mark, as old clients lack colours."""
-    buttons = []
-    for value, label in labels.items():
-        choice = Choice(setting, value)
-        if value == current:
-            buttons.append(build_button(f"✓ {label}", choice, KeyboardButtonStyle.SUCCESS))
-        else:
-            buttons.append(build_button(label, choice))
-    return buttons
+    return [
+        _build_option(label, Choice(setting, value), is_current=value == current)
+        for value, label in labels.items()
+    ]
+
+
+def _build_option(label: str, action: MenuAction, *, is_current: bool) -> Button:
+    """Build a button. The current option gets a check mark, as old clients lack colours."""
+    if is_current:
+        return build_button(f"✓ {label}", action, KeyboardButtonStyle.SUCCESS)
+    return build_button(label, action)
 
 
 def _build_time_buttons(now_ms: int) -> list[Button]:

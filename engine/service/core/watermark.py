@@ -1,7 +1,7 @@
 """Shares the stream time with the workers: the time up to which all updates have been received.
 
-A round or a timed pause only ends once this watermark has passed its time, because guesses and
-commands that were sent earlier may still be pending at Telegram.
+A round or a timed pause only ends, and a game night only starts, once this watermark has passed its
+time, because guesses and commands that were sent earlier may still be pending at Telegram.
 """
 
 from collections.abc import Collection
@@ -11,7 +11,7 @@ from engine import redis_keys
 from engine.game.days import DAY_MS, HOUR_MS
 from engine.lanes import write_even_if_full
 from engine.service.core.context import Services
-from engine.store import pauses, rounds
+from engine.store import game_nights, pauses, rounds
 
 _SAVE_INTERVAL_MS: Final = 1_000
 
@@ -44,12 +44,16 @@ class Watermark:
             self._services.background.spawn(self._save(at_ms))
 
     async def _save(self, at_ms: int) -> None:
-        """Save the watermark if a round or pause waits for it. An idle bot then spares the disk."""
+        """Save the watermark if anything waits for it. An idle bot then spares the disk."""
+        calendar_ms = self._services.clock.to_calendar(at_ms)
         async with self._services.database.reading() as sql:
-            due = await rounds.find_due(sql, at_ms, limit=1)
-            if not due and not await pauses.find_due(sql, at_ms, limit=1):
-                return
-        await write_even_if_full(self._services.redis, "SET", redis_keys.WATERMARK, at_ms)
+            is_awaited = (
+                await rounds.find_due(sql, at_ms, limit=1)
+                or await pauses.find_due(sql, at_ms, limit=1)
+                or await game_nights.find_due(sql, calendar_ms, limit=1)
+            )
+        if is_awaited:
+            await write_even_if_full(self._services.redis, "SET", redis_keys.WATERMARK, at_ms)
 
 
 async def save_chat_watermark(services: Services, tg_chat_id: int, at_ms: int) -> None:

@@ -12,7 +12,7 @@ from engine.game.model import Account
 from engine.service.core.context import Services
 from engine.service.core.directory import read_rooms, register_player
 from engine.service.core.work import unit_of_work
-from engine.service.play.rounds import end_round
+from engine.service.play.results import end_round
 from engine.service.workers import delivery
 from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, Fault, User
 from testbed.room import unsent

@@ -1,0 +1,110 @@
+"""Queries for the schedule of game nights. Its rows come last in the lock order."""
+
+from typing import Any, Final, NamedTuple
+
+import sqlalchemy as sa
+
+from engine.game.days import DAY_MS
+from engine.game.model import ChatLocation, Room
+from engine.game.nights import NightTime
+from engine.ids import ChatId
+from engine.store.statements import Connection, insert_rows, replace_conflicts
+from engine.store.tables import chats, game_nights
+
+_MAX_DELAY_MS: Final = 30 * 60_000
+_HORIZON_MS: Final = 8 * DAY_MS
+"""A later ``due_ms`` can only come from an incorrect system clock, so it is treated as due."""
+
+
+class GameNight(NamedTuple):
+    """The schedule of a group, with the chat or topic in which its rounds start."""
+
+    chat_id: ChatId
+    location: ChatLocation
+    time: NightTime
+    time_zone: str
+    due_ms: int
+    idle_count: int
+
+    def find_start_ms(self, now_ms: int) -> int | None:
+        """Return the time of the night to start now. Return None if it is too late, or done."""
+        from_ms = max(self.due_ms, now_ms - _MAX_DELAY_MS)
+        starts_ms = self.time.find_next_ms(from_ms, self.time_zone)
+        return starts_ms if starts_ms <= now_ms else None
+
+    def find_next_ms(self, now_ms: int) -> int:
+        """Return the time of the first night after ``now_ms``."""
+        return self.time.find_next_ms(now_ms + 1, self.time_zone)
+
+
+_SELECT: Final = sa.select(
+    game_nights,
+    chats.c.tg_chat_id,
+    chats.c.title,
+    chats.c.has_topics,
+    chats.c.only_thread_id,
+    chats.c.time_zone,
+).join(chats)
+_SELECT_OF_CHAT: Final = _SELECT.where(game_nights.c.chat_id == sa.bindparam("chat_id"))
+_LOCK: Final = _SELECT_OF_CHAT.with_for_update(of=game_nights)
+_IS_DUE: Final = (game_nights.c.due_ms <= sa.bindparam("now_ms")) | (
+    game_nights.c.due_ms > sa.bindparam("horizon_ms")
+)
+_SELECT_DUE: Final = (
+    _SELECT.where(_IS_DUE)
+    .order_by(game_nights.c.due_ms)
+    .limit(sa.bindparam("limit", type_=sa.Integer))
+)
+_UPDATE: Final = sa.update(game_nights).where(game_nights.c.chat_id == sa.bindparam("of_chat"))
+
+
+def _build_night(row: sa.Row[Any]) -> GameNight:
+    """Build a night. It follows the *Game topic* setting, as nobody could guess elsewhere."""
+    thread_id = 0
+    if row.has_topics:
+        thread_id = row.thread_id if row.only_thread_id is None else row.only_thread_id
+    location = ChatLocation(row.tg_chat_id, thread_id, row.title, has_topics=row.has_topics)
+    time = NightTime(row.weekday, row.hour)
+    return GameNight(row.chat_id, location, time, row.time_zone, row.due_ms, row.idle_count)
+
+
+async def find(sql: Connection, chat_id: ChatId) -> GameNight | None:
+    """Return the game night of a group, or None if it is off."""
+    row = (await sql.execute(_SELECT_OF_CHAT, {"chat_id": chat_id})).first()
+    return None if row is None else _build_night(row)
+
+
+async def lock(sql: Connection, chat_id: ChatId) -> GameNight | None:
+    """Like ``find``, but lock the row until the transaction ends."""
+    row = (await sql.execute(_LOCK, {"chat_id": chat_id})).first()
+    return None if row is None else _build_night(row)
+
+
+async def find_due(sql: Connection, now_ms: int, limit: int) -> list[GameNight]:
+    """Find the nights that must be started or skipped, the most overdue first."""
+    parameters = {"now_ms": now_ms, "horizon_ms": now_ms + _HORIZON_MS, "limit": limit}
+    return [_build_night(row) for row in await sql.execute(_SELECT_DUE, parameters)]
+
+
+async def save(sql: Connection, room: Room, time: NightTime, due_ms: int) -> None:
+    """Turn game night on in a room, or move it there."""
+    row = {"chat_id": room.chat_id, "thread_id": room.thread_id, "due_ms": due_ms, "idle_count": 0}
+    await insert_rows(sql, game_nights, [row | time._asdict()], replace_conflicts)
+
+
+async def schedule_next(sql: Connection, chat_id: ChatId, now_ms: int) -> GameNight | None:
+    """Make the first night after ``now_ms`` the due one. Return the schedule from before."""
+    night = await lock(sql, chat_id)
+    if night is not None:
+        await update(sql, chat_id, due_ms=night.find_next_ms(now_ms))
+    return night
+
+
+async def update(sql: Connection, chat_id: ChatId, **columns: int) -> None:
+    """Update the schedule of a group. Does nothing if its game night is off."""
+    await sql.execute(_UPDATE, {"of_chat": chat_id, **columns})
+
+
+async def delete(sql: Connection, chat_id: ChatId) -> None:
+    """Turn game night off."""
+    await sql.execute(sa.delete(game_nights).where(game_nights.c.chat_id == chat_id))
