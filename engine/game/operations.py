@@ -48,9 +48,9 @@ class Operator:
 class Action:
     """A change made by an operator, with the old and new values.
 
-    ``target`` is a room ID, ``plan NAME``, ``all rooms`` or a description of console login links.
-    ``player`` is set if a drain was limited to one player's guesses. The field names are the keys
-    in ``codemojex history --json``.
+    ``target`` is a room ID, ``chat ID``, ``plan NAME``, ``all rooms`` or a description of console
+    login links. ``player`` is set if a drain was limited to one player's guesses. The field names
+    are the keys in ``codemojex history --json``.
     """
 
     target: str

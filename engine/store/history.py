@@ -38,6 +38,13 @@ async def replace_player(sql: Connection, old_id: PlayerId, new_id: PlayerId) ->
     await sql.execute(change.values(player_id=new_id))
 
 
+async def replace_target(sql: Connection, old_target: str, new_target: str) -> None:
+    """Change what actions refer to."""
+    await sql.execute(
+        sa.update(history).where(history.c.target == old_target).values(target=new_target)
+    )
+
+
 async def list_actions(
     sql: Connection, limit: int, target: str | None = None, older_than: str | None = None
 ) -> list[HistoryEntry]:

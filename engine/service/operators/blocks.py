@@ -10,7 +10,7 @@ from engine.game.operations import Action, ActionType, Operator
 from engine.service.core.context import Services
 from engine.service.core.work import unit_of_work
 from engine.service.operators import actions
-from engine.store import blocks, rooms
+from engine.store import blocks, history, rooms
 
 UNKNOWN_TITLE: Final = "unknown group"
 """The title of a group that the bot knows only because an operator has blocked it."""
@@ -34,6 +34,8 @@ async def set_block(
         await actions.record(work, operator, action)
         is_placeholder = room.title == UNKNOWN_TITLE and not is_blocked
         is_deleted = is_placeholder and await blocks.delete_unused_chat(work.sql, room.chat_id)
+        if is_deleted:
+            await history.replace_target(work.sql, room.id, f"chat {room.tg_chat_id}")
         work.sync_after_commit(await rooms.list_ids(work.sql, room.chat_id))
     if is_deleted:
         await services.guesses.of(room.id).delete_group(room.id)

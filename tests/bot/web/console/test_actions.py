@@ -11,6 +11,7 @@ from engine.game.model import Account, ChatLocation
 from engine.game.operations import Action, ActionType
 from engine.ids import UPDATE
 from engine.lanes import State, Submission
+from engine.service.core.chats import close_chat
 from engine.service.core.context import Services
 from engine.service.core.directory import register_private_room, register_room
 from engine.service.core.updates import group_of_chat
@@ -213,3 +214,41 @@ async def test_private_chat_is_never_blocked_and_does_not_show_its_user_id(
     form = await ask(client, "pause", room=room.id)
     await submit(client, form, verb="block")
     assert await read_blocked_groups(services) == {}
+
+
+async def test_history_names_a_group_whose_placeholder_room_is_gone(
+    services: Services, client: AsyncClient
+) -> None:
+    for is_blocked in (True, False):
+        await set_block(
+            services, OLGA, ChatLocation(-9, title=UNKNOWN_TITLE), is_blocked=is_blocked
+        )
+    assert (await read(client, "history")).count("chat -9") == 2
+
+
+async def test_pause_promises_a_notice_only_if_the_chat_is_reachable(
+    services: Services, client: AsyncClient
+) -> None:
+    _, room_id = await open_room(services, -1)
+    assert "The chat is notified" in await read(client, "confirm", verb="pause", room=room_id)
+    await close_chat(services, -1)
+    assert "t be notified" in await read(client, "confirm", verb="pause", room=room_id)
+
+
+async def test_paused_room_is_not_listed_as_paused_once_it_is_blocked(
+    services: Services, client: AsyncClient
+) -> None:
+    room, room_id = await open_room(services, -1)
+    await actions.set_room_pause(services, OLGA, room_id, is_paused=True)
+    await set_block(services, OLGA, room.location, is_blocked=True)
+    assert "No matching rooms." in await read(client, "", kind="paused")
+
+
+async def test_drain_names_a_player_whose_first_guess_is_still_queued(
+    services: Services, client: AsyncClient
+) -> None:
+    room, room_id = await open_room(services, -1)
+    await room.post(await room.wrong(), BEN)
+    (ben,) = await list_waiting_players(services, room_id)
+    page = await read(client, "confirm", verb="drain", room=room_id, player=ben.id)
+    assert "<bdi>Ben</bdi>" in page

@@ -78,8 +78,10 @@ async def test_search_ignores_the_order_of_words_and_the_shape_of_punctuation(
 @on_both
 async def test_search_ignores_accents(services: Services) -> None:
     titles = ["Família", "Nguyễn Ёлка", "Cafe\u0301 Zoo", "한국 " + "aeiou" * 25]
+    titles += ["Łódź", "Đà Nẵng", "مَجْمُوعَةُ الأَصْدِقَاءِ", "Tromsø Kad\u0131köy"]
     rooms = [await register_room(services, ChatLocation(-n, title=t)) for n, t in enumerate(titles)]
     searches = {"familia": 0, "FAMÍLIA": 0, "nguyen елка": 1, "café zoö": 2, titles[3]: 3}
+    searches |= {"Lodz": 4, "da nang": 5, "مجموعة الاصدقاء": 6, "مَجموعة": 6, "tromso kadikoy": 7}
     for text, index in searches.items():
         assert await list_matching_rooms(services, RoomFilter(text), 9) == [rooms[index].id], text
 
