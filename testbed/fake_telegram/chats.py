@@ -343,6 +343,7 @@ class Chat:
             answer.set_result("")
             return press
         self.telegram.presses[press.id] = press
+        self.telegram.seen_ids.add(user.id)
         shown = (
             {"chat": self.fields, "message_id": message.id, "date": 0}
             if is_old
@@ -430,8 +431,8 @@ class Chat:
 
     async def _notify_bot(self, message: Message, kind: str = "message") -> Message:
         if self._is_visible_to_bot(message):
-            if message.sender is not None and (member := self.members.get(message.sender.id)):
-                member.is_seen = True
+            if message.sender is not None:
+                self.telegram.seen_ids.add(message.sender.id)
             message.update = await self.telegram.updates.add(kind, message.to_dict())
         return message
 

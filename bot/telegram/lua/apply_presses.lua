@@ -16,6 +16,7 @@
 --   is_partial  whether the first emoji of the draft may have been lost
 local MAX_PRESSES = 100 -- Telegram redelivers at most one batch of 100 updates
 local MAX_DRAFTS = 10 -- per user and shard, so that a flood of short rounds leaves no more
+local DOUBLE_TAP_S = 2
 local TTL_S = ARGV[#ARGV]
 local EMPTY = '[[], false, []]'
 
@@ -118,6 +119,8 @@ local function apply_press(number)
   local is_readable, draft = pcall(decode, saved or EMPTY)
   if not is_readable then draft = decode(EMPTY) end
   local is_duplicate = has_press(draft, press_id)
+  local is_resent = edit == 'send' and draft.is_sent
+  local is_double_tap = is_resent and TTL_S - redis.call('TTL', draft_key) <= DOUBLE_TAP_S
   local damaged_key = false
   if edit ~= 'none' then
     if not (saved and is_readable) then damaged_key = index_new_draft(index_key, draft_key) end
@@ -135,6 +138,7 @@ local function apply_press(number)
     first_press_id or false,
     draft.is_sent,
     is_duplicate,
+    is_double_tap,
     missed_score and true,
     tonumber(board) or 0,
     damaged_key,

@@ -54,6 +54,7 @@ class PressState(NamedTuple):
     Attributes:
         guess: The emoji IDs that this press has sent, now or before a redelivery, or None.
         first_press_id: The earlier press that has sent the same draft, or None.
+        is_double_tap: Whether *Guess* was pressed again, moments after it sent the draft.
         newest_board_id: The message ID of the current board, or 0 if none is recorded.
     """
 
@@ -62,6 +63,7 @@ class PressState(NamedTuple):
     first_press_id: str | None
     is_sent: bool
     is_duplicate: bool
+    is_double_tap: bool
     has_missed_score: bool
     newest_board_id: int
 
@@ -118,7 +120,8 @@ class Drafts:
 
 
 def _parse_state(reply: Sequence[Any]) -> PressState:
-    emoji_ids, guess, first_id, is_sent, is_duplicate, has_missed_score, board, damaged_key = reply
+    emoji_ids, guess, first_id, *flags, board, damaged_key = reply
+    is_sent, is_duplicate, is_double_tap, has_missed_score = map(bool, flags)
     if damaged_key:
         prefix, _, _tg_user_id = damaged_key.decode().rpartition(":")
         log_outage("damaged_key_replaced", key=f"{prefix}:USER_ID")
@@ -126,8 +129,9 @@ def _parse_state(reply: Sequence[Any]) -> PressState:
         emoji_ids=tuple(emoji_ids.decode().split()),
         guess=None if guess is None else tuple(guess.decode().split()),
         first_press_id=first_id and first_id.decode(),
-        is_sent=bool(is_sent),
-        is_duplicate=bool(is_duplicate),
-        has_missed_score=bool(has_missed_score),
+        is_sent=is_sent,
+        is_duplicate=is_duplicate,
+        is_double_tap=is_double_tap,
+        has_missed_score=has_missed_score,
         newest_board_id=board,
     )

@@ -7,7 +7,7 @@ const KEPT_ROUNDS = 8;
 const isDraftOf = (saved, playerId, roundId) =>
   saved.roundId === roundId && saved.player === playerId;
 
-/** Return a player's saved `{draft, place, waiting}` of a round, or undefined. */
+/** Return a player's saved `{draft, place, waiting, commitment}` of a round, or undefined. */
 export const loadDraft = (playerId, roundId) =>
   loadAll().find(saved => isDraftOf(saved, playerId, roundId));
 

@@ -4,7 +4,7 @@ import { create } from "./elements.js";
 import { pointsText, text, worthText } from "./texts.js";
 
 const MARKS = ["in_place", "elsewhere", "absent"];
-const DAILY_TIPS = ["daily_tip_score", "tip_copy", "daily_tip_midnight"];
+const DAILY_TIPS = ["daily_tip_score", "daily_star_rule", "tip_copy", "daily_tip_midnight"];
 const ROUND_TIPS = ["tip_copy", "tip_probe"];
 
 export function legendElements() {

@@ -25,6 +25,7 @@ export const state = {
 /** Switch to a round and restore its saved draft, and the guess that was waiting for its score. */
 export function enterRound(round) {
   const saved = loadDraft(session.playerId, round?.id);
+  if (round) round.commitment ??= saved?.commitment; // a round that is over can't prove its own
   state.round = round;
   state.draft = saved?.draft ?? Array(round?.worth.length ?? 0).fill(null);
   state.place = saved ? saved.place : 0;
@@ -38,7 +39,8 @@ export function enterRound(round) {
 export function saveDraft() {
   const { round, draft, place, sent } = state;
   const waiting = isWaiting() ? { id: sent.id, guess: sent.guess } : null;
-  if (round) storeDraft(session.playerId, round.id, { draft, place, waiting });
+  if (!round) return;
+  storeDraft(session.playerId, round.id, { draft, place, waiting, commitment: round.commitment });
 }
 
 /** Whether a guess waits for its score. */

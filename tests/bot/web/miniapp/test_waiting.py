@@ -1,12 +1,15 @@
 """What the Mini App shows while it waits for a score or for statistics."""
 
+import re
+
 import pytest
 from playwright.async_api import Browser, expect
 
 from engine.service.operators.actions import set_global_pause
 from testbed.browser import MiniAppPlayer
 from testbed.room import ANA, OLGA, Room
-from tests.bot.web.miniapp.playing import secret_buttons, submit
+from tests.bot.web.miniapp.playing import add_past_dailies, post_buttons, secret_buttons, submit
+from tests.support.browser import NARROW_PHONE
 
 pytestmark = pytest.mark.slow
 
@@ -76,6 +79,39 @@ async def test_failure_of_the_statistics_is_shown_until_a_retry_succeeds(
     await ana.page.route("**/page/daily", lambda route: route.fulfill(status=503))
     await submit(ana, *await secret_buttons(Room(room.services, ANA.tg_user_id, is_private=True)))
     await ana.see("I couldn't load your statistics. Trying again …")
+    await ana.see("You earned 5 stars!")
+    await expect(ana.page.get_by_role("button", name="Play a round")).to_be_visible()
     await ana.page.unroute_all()
     await expect(ana.page.locator(".record")).to_be_visible()
     await expect(ana.page.locator("#panel")).not_to_contain_text("couldn't")
+
+
+async def test_guess_that_never_arrived_is_reported_after_the_round(
+    room: Room, address: str, browser: Browser
+) -> None:
+    ana = await MiniAppPlayer.open(browser, address)
+    await ana.page.route("**/guess", lambda route: route.abort())
+    await submit(ana, 0, 1, 2, 2)
+    await ana.see("It may not have arrived.")
+    await ana.page.goto("about:blank")
+    await post_buttons(room, await secret_buttons(room))
+    await ana.page.go_back()
+    await expect(ana.page.locator("#notice")).to_have_text("Your last guess wasn't sent in time.")
+    await ana.see("The code never changed")
+
+
+async def test_best_streak_is_shown_after_a_gap(room: Room, address: str, browser: Browser) -> None:
+    await add_past_dailies(room.services, 3, 3, 0, 0)
+    ana = await MiniAppPlayer.open(browser, f"{address}?tgWebAppStartParam=today")
+    await submit(ana, *await secret_buttons(Room(room.services, ANA.tg_user_id, is_private=True)))
+    await expect(ana.page.locator(".record")).to_have_text("3played3solved2best streak")
+
+
+async def test_help_names_the_goal_and_the_stars(
+    room: Room, address: str, browser: Browser
+) -> None:
+    await post_buttons(room, [0, 1, 2, 2])
+    ana = await MiniAppPlayer.open(browser, address, **NARROW_PHONE)
+    assert (await ana.page.locator("#help").bounding_box())["width"] >= 44
+    await ana.page.locator("#help").tap()
+    await expect(ana.page.get_by_text(re.compile("first to crack.* earns 3★"))).to_be_visible()

@@ -8,7 +8,7 @@ from engine.game.messages import RoundOver
 from engine.game.model import Account
 from engine.service.core.context import Services
 from engine.store.privacy import NO_NAME
-from testbed.room import BEN, Room
+from testbed.room import BEN, Room, score_all
 from tests.engine.service.deleting import finish_deletions, press_delete
 
 
@@ -38,3 +38,13 @@ async def test_anonymous_admin_and_player_in_a_private_chat_are_not_named(
     room = Room(services, tg_chat_id, is_private=tg_chat_id > 0)
     await stop_round(room, account)
     assert await read_first_line(room) == "🏁 The round was stopped. Nobody cracked it."
+
+
+async def test_stopper_is_named_after_the_queued_guesses_are_scored(services: Services) -> None:
+    room = Room(services)
+    await room.post("/newgame")
+    await room.post(await room.wrong())
+    await room.post("/endgame", BEN)
+    await score_all(services)
+    await room.post("/newgame")
+    assert f"stopped by {name_html('Ben')}." in await read_first_line(room)

@@ -9,6 +9,7 @@ import pytest
 from redis.asyncio import Redis
 
 from bot.settings import Settings
+from engine import redis_keys
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
 from testbed.rounds import list_keys, live_boards, read_round, start_round, tap, wait_for_score
 from testbed.waiting import wait_until
@@ -72,7 +73,7 @@ async def test_shutdown_cancels_background_calls_before_closing_connections(
 
 
 async def test_redelivered_button_press_counts_once(
-    telegram: FakeTelegram, bot: Settings, group: Chat, ana: User, ben: User
+    telegram: FakeTelegram, bot: Settings, group: Chat, ana: User, ben: User, *, redis: Redis
 ) -> None:
     await start_round(bot, group, ana)
     board = live_boards(group)[-1]
@@ -84,7 +85,10 @@ async def test_redelivered_button_press_counts_once(
     guesses = [await group.press(ben, board, "Guess") for _ in range(2)]
     await group.press_again(guesses[0])
     assert "%" in await guesses[0].answer
-    assert await guesses[1].answer == "You've sent that guess. Tap your next one!"
+    assert await guesses[1].answer == "", "a double tap leaves the score on the screen"
+    draft = redis_keys.draft(group.id, (await read_round(bot, group)).id, ben.id)
+    await redis.expire(draft, redis_keys.DRAFT_TTL_S - 3)
+    assert await tap(group, ben, "Guess") == "You've sent that guess. Tap your next one!"
     await tap(group, ben, first, *others)
     assert ", tried before" in await tap(group, ben, "Guess")
     assert (await read_round(bot, group)).guess_count == 2

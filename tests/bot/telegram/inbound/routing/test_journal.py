@@ -1,11 +1,11 @@
 """A large poll is saved in the journal, acknowledged, and routed during the next poll."""
 
 import asyncio
+import io
 import random
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 from pydantic import SecretStr
@@ -321,13 +321,13 @@ async def test_saved_batch_survives_backup_and_restore(
     services: Services,
     batch: list[Json],
     telegram: FakeTelegram,
-    tmp_path: Path,
 ) -> None:
     await crash_after_saving(services, telegram, batch)
-    await redis_dump.save_keys(services.redis, tmp_path / "keys")
+    lines = io.StringIO()
+    await redis_dump.save_keys(services.redis, lines)
     await redis_dump.delete_keys(services.redis)
     assert not await services.redis.exists(JOURNAL)
-    await redis_dump.load_keys(services.redis, tmp_path / "keys")
+    await redis_dump.load_keys(services.redis, lines.getvalue().splitlines())
     await inbox.recover()
     assert await score_all(services) == len(batch)
 
