@@ -13,12 +13,14 @@ from bot.texts.settings_menu import label_zones, render_page
 from bot.texts.translations import TRANSLATIONS
 from bot.texts.translator import Translator
 from engine.game.model import Account, ChatLocation
+from engine.game.nights import NightTime
 from engine.game.settings import Choice, MenuPage, Setting
 from engine.game.zones import list_zones
 from engine.ids import ChatId, PlayerId
 from engine.service.admin.pause import PauseView
 from engine.service.admin.settings import SettingsView
 from engine.store.bans import IgnoredPlayer, hash_account
+from engine.store.game_nights import GameNight
 from engine.store.rooms import ChatSettings
 from engine.store.rounds import RoundPlayer
 from testbed.fake_telegram.text import parse_html
@@ -70,6 +72,7 @@ def test_every_menu_option_is_reachable_and_fits_a_small_phone(language: str) ->
             only_thread_id=7,
             is_forum_paused=False,
         ),
+        night=GameNight(ChatId("CHT00000000001"), ChatLocation(-1), NightTime(6, 20), "UTC", 0, 0),
         ignored=tuple(IgnoredPlayer(hash_account(number), f"T{number}") for number in range(40)),
         players=(RoundPlayer(PlayerId("PLR00000000001"), Account(1, "Ben"), 3),),
     )
@@ -95,4 +98,5 @@ def test_every_menu_option_is_reachable_and_fits_a_small_phone(language: str) ->
     counts = Counter(choice.setting for choice in choices)
     assert counts.keys() == set(Setting)
     assert counts[Setting.ZONE] == len(list_zones(JULY_MS)) + 1  # and UTC
+    assert counts[Setting.NIGHT] == 8 * 24 + 1
     assert counts[Setting.UNIGNORE] == 40

@@ -3,6 +3,8 @@
 import pytest
 import sqlalchemy as sa
 
+from engine import redis_keys
+from engine.game.days import DAY_MS
 from engine.game.messages import Leaderboard, Profile, RoundOver, Winner
 from engine.game.model import Account
 from engine.game.settings import ON, Setting
@@ -12,7 +14,7 @@ from engine.service.core.directory import read_room_at
 from engine.service.daily.groups import join_group
 from engine.store.tables import leaderboards
 from testbed.room import ANA, BEN, MIRA, Room, score_all
-from tests.engine.service.daily.playing import play_from
+from tests.engine.service.daily.playing import Calendar, play_from
 from tests.engine.service.deleting import finish_deletions, press_delete
 from tests.support.databases import on_both
 
@@ -90,15 +92,35 @@ async def test_account_deletion_anonymizes_group_stars_and_deletes_private_ones(
 
 
 @pytest.mark.parametrize("wrong_guesses", [0, 6])
-async def test_round_over_suggests_the_daily_puzzle_until_a_member_has_finished_one(
+async def test_round_over_suggests_the_daily_puzzle_weekly_until_a_member_has_finished_one(
     services: Services, topics: list[Room], wrong_guesses: int
 ) -> None:
+    hint = redis_keys.daily_hint(topics[0].location.tg_chat_id)
     await win_round(topics[0], ANA)
+    await win_round(topics[1], ANA)
+    assert 6 * DAY_MS < await services.redis.pttl(hint) <= 7 * DAY_MS
+    await services.redis.delete(hint)
     await join_group(services, topics[1].location, BEN)
     await win_round(topics[0], ANA)
+    await services.redis.delete(hint)
     await play_from(topics[1], BEN, wrong_guesses)
     await win_round(topics[0], ANA)
     await win_round(Room(services, -2), ANA)
     await win_round(Room(services, ANA.tg_user_id, is_private=True), ANA)
     suggestions = [over.suggests_daily for over in await topics[0].messages(RoundOver)]
-    assert suggestions == [True, True, False, True, False]
+    assert suggestions == [True, False, True, False, True, False]
+
+
+async def test_profile_shows_the_stars_and_rank_of_this_week(
+    topics: list[Room], calendar: Calendar
+) -> None:
+    async def read_week(account: Account) -> tuple[int, int]:
+        await topics[1].post("/me", account)
+        *_, profile = await topics[1].messages(Profile)
+        return profile.week_stars, profile.week_rank
+
+    await play_from(topics[0], ANA, wrong_guesses=3)
+    await play_from(topics[0], BEN)
+    assert [await read_week(each) for each in (BEN, ANA, MIRA)] == [(5, 1), (3, 2), (0, 0)]
+    calendar.go_to(1, "00:00")
+    assert await read_week(BEN) == (0, 0)

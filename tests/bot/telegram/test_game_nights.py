@@ -1,0 +1,105 @@
+"""A group with a game night on Fridays, which plays twice and then loses interest.
+
+``pytest -s -m slow tests/bot/telegram/test_game_nights.py`` prints what its members read.
+"""
+
+from datetime import UTC, datetime
+
+import pytest
+
+from bot.settings import Settings
+from engine.game.days import local_day_of, weekday_of
+from engine.game.model import ChatLocation
+from engine.game.nights import NightTime
+from engine.service.core.context import Services
+from engine.service.workers import maintenance, scheduler
+from engine.store import digests, game_nights, rooms, rounds
+from testbed.fake_telegram import Chat, User
+from testbed.room import unsent
+from testbed.rounds import read_round
+from testbed.waiting import wait_until
+from tests.bot.running import RunBot
+from tests.bot.telegram.clock import Clock
+from tests.bot.telegram.guessing import choose, open_menu
+
+
+@pytest.mark.usefixtures("bot", "large_burst")
+async def test_admin_chooses_the_day_and_then_the_hour(group: Chat, ana: User) -> None:
+    menu = await open_menu(group, ana)
+    assert "Game night: off" in menu.text
+    await choose(menu, ana, "Game night", "Monday", "Back", "Friday", "20:00")
+    assert "Game night: Friday, 20:00" in menu.text
+    await choose(menu, ana, "Game night", "✓ Friday")
+    assert "✓ 20:00" in menu.labels
+    group.telegram.assert_clean()
+
+
+async def go_to(hour: int, clock: Clock, services: Services) -> None:
+    """Move the clock, and wait until the bot has done all that is due."""
+
+    async def is_done() -> bool:
+        now_ms = services.clock.now_ms() + 1_000  # the clocks of two processes differ a little
+        async with services.database.reading() as sql:
+            finders = (game_nights.find_due, digests.find_due_chats, rounds.find_due)
+            is_due = any([await find(sql, now_ms, 1) for find in finders])
+        return not is_due and not await unsent(services)
+
+    clock.go_to(hour)
+    await wait_until(is_done, "nothing is due")
+
+
+async def win(bot: Settings, group: Chat, winner: User, loser: User) -> None:
+    round_ = await read_round(bot, group)
+    emoji = round_.theme.emoji_of(round_.secret)
+    await group.send(loser, "".join(reversed(emoji)))
+    await group.send(winner, "".join(emoji))
+    await group.wait_for(f"{winner.first_name}\u2069 cracked it")
+    await group.send(winner, "/me")
+    await group.wait_for(f"{winner.first_name}\u2069: 1 guess")
+
+
+@pytest.mark.usefixtures("no_chat_limits")
+@pytest.mark.slow
+async def test_month_of_a_group(
+    run_bot: RunBot,
+    services: Services,
+    group: Chat,
+    clock: Clock,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    ana: User,
+    ben: User,
+) -> None:
+    for name in ("_SWEEP_S", "_CLOCK_S"):
+        monkeypatch.setattr(maintenance, name, 0.05)
+    for module in (scheduler, maintenance):
+        monkeypatch.setattr(module, "STEP_MS", 20)
+    players = [(ana, ben), (ben, ana)]
+    async with run_bot(calls_per_second=0) as bot:
+        await group.send(ana, "/rules")
+        await group.wait_for("The rules")
+        async with services.database.transaction() as sql:
+            room = await rooms.lock_at(sql, ChatLocation(group.id), services.ids.mint)
+            await game_nights.save(sql, room, NightTime(4, 20), due_ms=0)
+        seen_count = len(group.sent)
+        for hour in [20, 22, 9] * 38:
+            await go_to(hour, clock, services)
+            now_ms = services.clock.calendar_ms()
+            if hour == 20 and weekday_of(local_day_of(now_ms, "UTC")) == 4 and players:
+                await win(bot, group, *players.pop())
+            for sent in group.sent[seen_count:]:
+                time = datetime.fromtimestamp(now_ms / 1_000, UTC)
+                sound = "silent" if sent.message.is_silent or sent.is_edit else "notifies"
+                print(f"\n{time:%a %d %b, by %H:00} ({sound})\n{sent.text}")  # noqa: T201
+            seen_count = len(group.sent)
+
+    def list_sounds(text: str) -> list[bool]:
+        posts = [sent for sent in group.sent if text in sent.text and not sent.is_edit]
+        return [not sent.message.is_silent for sent in posts]
+
+    assert list_sounds("Game night · ").count(True) == 5
+    assert list_sounds("Next game night: Friday, 20:00") == [True, True, False, False]
+    assert list_sounds("This week: 3★, rank 1") == [True, True]
+    assert list_sounds("Last week's winners") == [False, False]
+    assert list_sounds("Nobody played on three game nights") == [False]
+    assert "three game nights" in group.sent[-1].text

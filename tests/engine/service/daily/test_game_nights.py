@@ -1,0 +1,170 @@
+"""The bot starts a round at a group's hour: once, in time, and only if the room is free.
+
+Date 0 of the calendar is a Sunday.
+"""
+
+import asyncio
+
+import pytest
+
+from engine import redis_keys
+from engine.game.days import HOUR_MS
+from engine.game.messages import BoardUpdate, NightNews, Reason, Rejection, RoundOver, Urgency
+from engine.game.nights import EVERY_DAY, NightTime
+from engine.game.settings import OFF, ON, Setting
+from engine.service.core.chats import close_chat
+from engine.service.core.context import Services
+from engine.service.core.directory import read_open_round, register_room
+from engine.service.operators.actions import set_global_pause, set_room_pause
+from engine.service.operators.blocks import set_block
+from engine.service.play.game_nights import find_due_nights, start_night
+from engine.service.play.rounds import end_due_rounds
+from testbed.room import ANA, BEN, OLGA, Room, score_all
+from tests.engine.service.daily.playing import Calendar
+from tests.support.databases import on_both
+
+FRIDAYS = NightTime(4, 20).encode()
+NIGHTLY = NightTime(EVERY_DAY, 20).encode()
+
+
+async def run_nights(room: Room) -> bool:
+    """Let three workers handle the due nights. Return whether the room has a game night now."""
+    services = room.services
+    chat_ids = await find_due_nights(services, 9)
+    await asyncio.gather(*(start_night(services, chat_id) for chat_id in chat_ids * 3))
+    round_ = await read_open_round(services, room.location)
+    return round_ is not None and round_.is_game_night
+
+
+@on_both
+async def test_night_starts_once_on_its_weekday_in_the_groups_size_and_zone(
+    room: Room, calendar: Calendar
+) -> None:
+    await room.choose(Setting.NIGHT, FRIDAYS)
+    await room.choose(Setting.ZONE, "Asia/Kolkata")
+    await room.choose(Setting.SIZE, "classic")
+    for moment in [(4, "20:00"), (5, "19:59")]:
+        calendar.go_to(*moment, "Asia/Kolkata")
+        assert not await run_nights(room)
+    calendar.go_to(5, "20:00", "Asia/Kolkata")
+    assert await run_nights(room)
+    round_ = await room.round()
+    assert (round_.number, round_.minutes, round_.size.name) == (1, 60, "classic")
+    assert [each.urgency for each in await room.messages(BoardUpdate)] == [Urgency.BULK]
+
+    await room.post("/endgame", BEN, is_admin=False)
+    assert await room.messages(Rejection) == [Rejection(Reason.NOT_STARTER, "Ben")]
+    await room.post("/endgame")
+    assert not await run_nights(room)
+    (over,) = await room.messages(RoundOver)
+    assert over.night
+    assert over.night.next_ms == calendar.find_ms(12, "20:00", "Asia/Kolkata")
+    assert not over.suggests_daily
+    await room.run(room.press(ANA), "/newgame")
+    assert (await room.round()).minutes == 30
+
+
+@pytest.mark.parametrize(
+    ("moment", "is_started"),
+    [((0, "20:29"), True), ((0, "20:31"), False), ((3, "20:10"), True), ((3, "19:59"), False)],
+)
+async def test_night_is_skipped_if_the_bot_is_over_half_an_hour_late(
+    room: Room, calendar: Calendar, moment: tuple[int, str], *, is_started: bool
+) -> None:
+    await room.choose(Setting.NIGHT, NIGHTLY)
+    calendar.go_to(*moment)
+    assert await run_nights(room) == is_started
+    assert await find_due_nights(room.services, 9) == []
+
+
+async def test_night_waits_for_the_updates_from_before_its_hour(
+    room: Room, calendar: Calendar
+) -> None:
+    await room.choose(Setting.NIGHT, NIGHTLY)
+    calendar.go_to(0, "20:10")
+    await room.services.redis.set(redis_keys.WATERMARK, calendar.find_ms(0, "19:59"))
+    assert not await run_nights(room)
+    await room.services.redis.set(redis_keys.WATERMARK, calendar.find_ms(0, "20:01"))
+    assert await run_nights(room)
+
+
+@pytest.mark.parametrize(
+    "obstacle", ["paused", "by operator", "all paused", "blocked", "removed", "playing", "off"]
+)
+async def test_night_is_skipped_silently(room: Room, calendar: Calendar, obstacle: str) -> None:
+    services = room.services
+    await room.choose(Setting.NIGHT, NIGHTLY)
+    room_id = (await register_room(services, room.location)).id
+    await {
+        "paused": lambda: room.choose(Setting.PAUSE, ON),
+        "by operator": lambda: set_room_pause(services, OLGA, room_id, is_paused=True),
+        "all paused": lambda: set_global_pause(services, OLGA, is_paused=True),
+        "blocked": lambda: set_block(services, OLGA, room.location, is_blocked=True),
+        "removed": lambda: close_chat(services, room.location.tg_chat_id),
+        "playing": lambda: room.post("/newgame 1 day"),
+        "off": lambda: room.choose(Setting.NIGHT, OFF),
+    }[obstacle]()
+    unsent = await room.messages(object)
+    calendar.go_to(0, "20:00")
+    assert not await run_nights(room)
+    assert await room.messages(object) == unsent
+    assert await find_due_nights(services, 9) == []
+
+
+@pytest.mark.parametrize(("hour", "first_day"), [(2, 6), (1, 244)], ids=["spring", "autumn"])
+async def test_change_of_summer_time_neither_skips_nor_repeats_a_night(
+    room: Room, calendar: Calendar, hour: int, first_day: int
+) -> None:
+    calendar.go_to(first_day, "00:00", "America/Los_Angeles")
+    await room.choose(Setting.ZONE, "America/Los_Angeles")
+    await room.choose(Setting.NIGHT, NightTime(EVERY_DAY, hour).encode())
+    began_ms = calendar.find_ms(first_day, "00:00", "America/Los_Angeles")
+    assert (
+        calendar.find_ms(first_day + 2, "00:00", "America/Los_Angeles") != began_ms + 48 * HOUR_MS
+    )
+    for hours in range(1, 40):
+        calendar.go_to_ms(began_ms + hours * HOUR_MS)
+        if await run_nights(room):
+            await room.post("/endgame")
+    assert (await room.round()).number == 2
+
+
+@on_both
+async def test_night_turns_itself_off_after_three_in_a_row_without_a_guess(
+    room: Room, calendar: Calendar
+) -> None:
+    await room.choose(Setting.NIGHT, NIGHTLY)
+    for day in range(9):
+        calendar.go_to(day, "20:00")
+        assert await run_nights(room) == (day < 6)
+        if day == 2:
+            await room.post(await room.wrong())
+            await score_all(room.services)
+        calendar.go_to(day, "21:01")
+        await end_due_rounds(room.services)
+    results = await room.messages(RoundOver)
+    assert [over.urgency is Urgency.BULK for over in results] == [
+        True,
+        True,
+        False,
+        True,
+        True,
+        True,
+    ]
+    assert results[-2].night == NightNews(calendar.find_ms(5, "20:00"), "UTC", was_idle=True)
+    assert results[-1].night == NightNews(None, "UTC", was_idle=True)
+
+
+async def test_night_of_a_forum_is_in_its_topic_unless_the_game_is_confined_to_another(
+    services: Services, calendar: Calendar
+) -> None:
+    chosen, other = (Room(services, thread_id=number, has_topics=True) for number in (7, 8))
+    await chosen.choose(Setting.NIGHT, NIGHTLY)
+    await other.post("/newgame 1 day")
+    calendar.go_to(0, "20:00")
+    assert await run_nights(chosen)
+    for topic in (chosen, other):
+        await topic.post("/endgame")
+    await other.choose(Setting.TOPIC, ON)
+    calendar.go_to(1, "20:00")
+    assert await run_nights(other)
