@@ -1,1 +1,1 @@
-"""``make demo``: runs the real bot against a simulated Telegram, including a flooding group."""
+"""``codemojex demo``: runs the real bot against a simulated Telegram, with a flooding group."""

@@ -1,4 +1,4 @@
-"""Runs ``make demo`` and ``make tour``. Ctrl-C is handled first, because imports take seconds."""
+"""Runs ``codemojex demo``. Ctrl-C is handled first, because imports take seconds."""
 
 import argparse
 import signal

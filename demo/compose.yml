@@ -10,9 +10,8 @@ x-program: &program
   init: true
   entrypoint: [python, -m, demo.guess_queue]
   working_dir: /var/tmp # contains the .env file with the generated token
-  volumes: ["./:/src/demo:ro", "../testbed:/src/testbed:ro", "token:/var/tmp"]
+  volumes: ["token:/var/tmp"]
   environment:
-    PYTHONPATH: /src
     CODEMOJEX_TELEGRAM_API: http://demo:8081
     CODEMOJEX_CALLS_PER_SECOND: 0
     CODEMOJEX_LISTEN: 0.0.0.0:8080
@@ -51,7 +50,7 @@ services:
       postgres: {condition: service_healthy}
 
   valkey:
-    image: valkey/valkey:9.2.2
+    image: valkey/valkey:9.1.5
     command: [valkey-server, --appendonly, "yes", --appendfsync, always, --save, "",
               --loglevel, warning]
     tmpfs: [/data]

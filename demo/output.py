@@ -6,12 +6,16 @@ import sys
 import threading
 import traceback
 import webbrowser
+from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
 from bot.runtime.logs import bug_listeners
 
-_NO_BROWSER: Final = "No browser here? Press Ctrl-C, and run `make tour` to see the game as text."
+IS_IN_CLONE: Final = Path.cwd() == Path(__file__).resolve().parents[1]
+"""Whether the reader can run our ``make`` targets."""
+_TOUR: Final = "run `make tour`" if IS_IN_CLONE else "add `--tour`"
+_NO_BROWSER: Final = f"No browser here? Press Ctrl-C, and {_TOUR} to see the game as text."
 
 
 def show(text: str) -> None:

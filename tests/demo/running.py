@@ -1,4 +1,4 @@
-"""Runs ``python -m demo`` in a new process, and operates its page."""
+"""Runs ``codemojex demo`` in a new process, and operates its page."""
 
 import asyncio
 import os
@@ -37,7 +37,7 @@ class RunningDemo:
         assert url is not None
         tunnel = (await self.process.stdout.readline()).decode()
         assert re.search(r"ssh -p 2222( -L (\d+):127.0.0.1:\2){2} \S+@192.0.2.2", tunnel)
-        assert b"`make tour`" in await self.process.stdout.readline()
+        assert b"`--tour`" in await self.process.stdout.readline()
         line = ""
         while "REDIS_URL" not in line:
             line = (await self.process.stdout.readline()).decode()
@@ -74,7 +74,7 @@ async def start_demo(home: Path, *options: str) -> AsyncIterator[RunningDemo]:
     (home / ".env").write_text("REDIS_URL=redis://real.invalid")
     inherited = {name: value for name, value in os.environ.items() if "DISPLAY" not in name}
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "demo", *options),
+        *(sys.executable, "-m", "bot.cli", "demo", *options),
         cwd=home,
         env=inherited | real_settings | {"PYTHONPATH": str(ROOT), "TMPDIR": str(home)} | _SSH,
         stdout=asyncio.subprocess.PIPE,

@@ -26,7 +26,7 @@ _STORY = (
     r"4\. The player wins",
     r"Alex cracked it",
     r"ok .* 205 accepted, 205 scored, 0 lost\n +ok .*\n +ok .*",
-    r"make demo",
+    r"codemojex demo",
 )
 
 

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 
 
 ROOT: Final = Path(__file__).parents[3]
-PACKAGES: Final = ("bot", "engine", "migrations")
+PACKAGES: Final = ("bot", "engine", "migrations", "demo/static", "testbed/fake_telegram")
 
 
 def list_files(folder: Path) -> set[Path]:
@@ -27,20 +27,42 @@ def list_files(folder: Path) -> set[Path]:
     return {path for path in files if path.suffix != ".pyc"}
 
 
-async def test_installed_wheel_has_all_files_and_opens_a_round(tmp_path: Path) -> None:
-    target = tmp_path / "site"
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    target = tmp_path_factory.mktemp("site")
     offline = ["--no-index", "--no-deps", "--no-build-isolation", "--no-compile"]
     install = [sys.executable, "-m", "pip", "install", *offline, "--target", str(target), str(ROOT)]
-    await asyncio.to_thread(subprocess.run, install, check=True)
-    assert list_files(target) == list_files(ROOT)
+    subprocess.run(install, check=True)
+    return target
+
+
+def build_environment(site: Path) -> dict[str, str]:
+    return {
+        "PATH": os.environ["PATH"],
+        "PYTHONPATH": os.pathsep.join([str(site), sysconfig.get_path("purelib")]),
+        "CODEMOJEX_VALKEY_SERVER": str(provide_server()),
+    }
+
+
+def test_installed_tour_runs_in_any_directory_and_never_advises_make(
+    site: Path, tmp_path: Path
+) -> None:
+    assert not (site / "testbed" / "servers").exists()
+    for name in ("bot.py", "demo.py", "engine.py"):
+        (tmp_path / name).write_text("raise SystemExit('a file of the user has run')")
+    command = [sys.executable, str(site / "bin/codemojex"), "demo", "--tour"]
+    output = subprocess.check_output(command, cwd=tmp_path, env=build_environment(site), text=True)
+    assert "205 scored, 0 lost" in output
+    assert "make " not in output
+
+
+async def test_installed_wheel_has_all_files_and_opens_a_round(site: Path, tmp_path: Path) -> None:
+    assert list_files(site) == list_files(ROOT)
 
     # Without site's .pth files (-S), the editable install can't stand in for a missing module.
-    command = [sys.executable, "-S", str(target / "bin/codemojex"), "up"]
+    command = [sys.executable, "-S", str(site / "bin/codemojex"), "up"]
     async with FakeTelegram() as telegram:
-        environment = {
-            "PATH": os.environ["PATH"],
-            "PYTHONPATH": os.pathsep.join([str(target), sysconfig.get_path("purelib")]),
-            "CODEMOJEX_VALKEY_SERVER": str(provide_server()),
+        environment = build_environment(site) | {
             "CODEMOJEX_TELEGRAM_API": telegram.url,
             "TELEGRAM_TOKEN": telegram.token,
         }
