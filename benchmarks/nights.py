@@ -34,6 +34,8 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
     group_count = 40 if is_quick else 5_000
     for database in ["SQLite"] if is_quick else ["SQLite", "PostgreSQL"]:
         print(f"\n{group_count:,} game nights on {database}:", flush=True)
+        while _read_local_time().minute >= 28 - group_count // 600:  # the last would be too late
+            time.sleep(1)
         with open_installation(database) as installation:
             yield from uvloop.run(
                 _run(installation.database_url, group_count, 2 if is_quick else 20)
@@ -50,13 +52,6 @@ async def _play(bot: RunningBot, database: Database, group_count: int, idle_s: i
     chats = [bot.telegram.supergroup("Night owls", admin) for _ in range(group_count)]
     playing = await bot.open_groups(_PLAYING_GROUPS)
     await _add_nights(database, chats)
-    minutes_needed = 2 + group_count // 600
-    await wait_until(
-        lambda: _read_local_time().minute < 30 - minutes_needed,
-        "an hour is young",
-        _TIMEOUT_MS,
-        500,
-    )
     async with run_in_background(repeat_steadily(group.type_guess) for group in playing):
         began_s = time.monotonic()
         await asyncio.sleep(idle_s)
