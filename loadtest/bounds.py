@@ -36,6 +36,8 @@ class Bound:
     percent: int
     limit_ms: float
     skipped_s: float = 0
+    is_relative: bool = False
+    """Whether the limit derives from the baseline latency."""
 
 
 def find_cleared_s(spec: RunSpec, measured: Measurements) -> float | None:
@@ -52,6 +54,8 @@ def _find_caught_up_depth(spec: RunSpec) -> float:
 
 
 def choose_bound(spec: RunSpec, measured: Measurements) -> Bound:
+    if spec.max_p95_ms is not None:
+        return Bound(95, spec.max_p95_ms)
     network_ms = spec.allow_for_network_ms()
     if spec.scenario == "backlog":
         if spec.flooding_rooms == 1:
@@ -65,8 +69,10 @@ def choose_bound(spec: RunSpec, measured: Measurements) -> Bound:
         return Bound(95, _MAX_OVERLOAD_P95_MS + network_ms)
     baseline_ms = measured.latency_ms(Phase.BASELINE, spec.flood.percent) or 0  # with the network
     if spec.flood.cpu_ms:  # a typical quiet guess must not wait for a batch of the flooding room
-        return Bound(spec.flood.percent, baseline_ms + spec.flood.cpu_ms * DEFAULT_CEILING)
-    return Bound(spec.flood.percent, max(baseline_ms * _MAX_SLOWDOWN, _MIN_BOUND_MS))
+        limit_ms = baseline_ms + spec.flood.cpu_ms * DEFAULT_CEILING
+    else:
+        limit_ms = max(baseline_ms * _MAX_SLOWDOWN, _MIN_BOUND_MS)
+    return Bound(spec.flood.percent, limit_ms, is_relative=True)
 
 
 def _must_score_in_parallel(spec: RunSpec) -> bool:
@@ -99,9 +105,7 @@ def _is_polling_saturated(spec: RunSpec, measured: Measurements) -> bool:
 
 def is_bound_unreliable(spec: RunSpec, measured: Measurements) -> bool:
     """Return whether a pass would rely on a baseline latency measured on a busy machine."""
-    if spec.scenario == "backlog" or is_overload(spec, measured):  # these limits are absolute
-        return False
-    if _is_polling_saturated(spec, measured):
+    if not choose_bound(spec, measured).is_relative:
         return False
     latency_ms = measured.latency_ms(Phase.FLOOD, spec.flood.percent) or 0
     return latency_ms > _MIN_BOUND_MS and is_busy(measured.cpu[Phase.BASELINE])

@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import Final, NamedTuple
 
 
 class Status(StrEnum):
@@ -15,6 +16,17 @@ class Status(StrEnum):
     TOLERATED = "tolerated"
 
 
+class Reading(NamedTuple):
+    """What a check measured, and the maximum or minimum that it requires. None if there is none."""
+
+    value: float | None = None
+    limit: float | None = None
+    unit: str | None = None
+
+
+_NO_READING: Final = Reading()
+
+
 @dataclass(frozen=True, slots=True)
 class Check:
     """The result of one pass criterion or, if ``is_condition``, of one test precondition."""
@@ -22,6 +34,7 @@ class Check:
     name: str
     status: Status
     detail: str
+    reading: Reading = _NO_READING
     is_condition: bool = False
 
     def describe(self) -> str:
@@ -40,12 +53,13 @@ def is_within(latency_ms: float | None, limit_ms: float) -> bool:
     return latency_ms is not None and latency_ms <= limit_ms
 
 
-def decide(name: str, detail: str, *, holds: bool) -> Check:
-    return Check(name, Status.PASS if holds else Status.FAIL, detail)
+def decide(name: str, detail: str, reading: Reading, *, holds: bool) -> Check:
+    return Check(name, Status.PASS if holds else Status.FAIL, detail, reading)
 
 
-def require(name: str, detail: str, *, holds: bool) -> Check:
-    return Check(name, Status.PASS if holds else Status.INCONCLUSIVE, detail, is_condition=True)
+def require(name: str, detail: str, reading: Reading, *, holds: bool) -> Check:
+    status = Status.PASS if holds else Status.INCONCLUSIVE
+    return Check(name, status, detail, reading, is_condition=True)
 
 
 def all_hold(checks: Iterable[Check]) -> bool:

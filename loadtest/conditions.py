@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from loadtest.checks import Check, is_within, require
+from loadtest.checks import Check, Reading, is_within, require
 from loadtest.measurements import CpuUse, Measurements, Phase, format_ms
 from loadtest.scenarios import BACKLOG
 from loadtest.specs import RunSpec
@@ -18,13 +18,11 @@ _MIN_FREE_CORES: Final = 1.5
 
 
 def is_busy(cpu: CpuUse) -> bool:
-    needed_cores = min(_MIN_FREE_CORES, cpu.cores - 0.5)
-    return cpu.cores - cpu.others < needed_cores
+    return cpu.others > _count_spare_cores(cpu)
 
 
-def _is_lagging(measured: Measurements) -> bool:
-    p95_ms = measured.latency_ms(Phase.FLOOD, 95) or 0
-    return not is_within(measured.lag_ms, max(_MAX_LAG_MS, p95_ms * _MAX_LAG_SHARE))
+def _count_spare_cores(cpu: CpuUse) -> float:
+    return cpu.cores - min(_MIN_FREE_CORES, cpu.cores - 0.5)
 
 
 def check_fifo_is_slow(spec: RunSpec, measured: Measurements) -> Check:
@@ -35,7 +33,7 @@ def check_fifo_is_slow(spec: RunSpec, measured: Measurements) -> Check:
     holds = p95_ms is not None and p95_ms > minimum_ms
     if not holds:
         detail += "; lower --duration or --flooding-rooms"
-    return require("Latency under FIFO", detail, holds=holds)
+    return require("Latency under FIFO", detail, Reading(p95_ms, minimum_ms, "ms"), holds=holds)
 
 
 def check_machine(spec: RunSpec, measured: Measurements) -> Check:
@@ -47,21 +45,28 @@ def check_machine(spec: RunSpec, measured: Measurements) -> Check:
     holds = not is_busy(worst)
     if not holds:
         detail += "; stop them and try again"
-    return require("Available CPU", detail, holds=holds)
+    return require(
+        "Available CPU",
+        detail,
+        Reading(worst.others, _count_spare_cores(worst), "cores"),
+        holds=holds,
+    )
 
 
 def check_lag(measured: Measurements) -> Check:
     detail = f"p95 event loop lag {format_ms(measured.lag_ms)}"
-    holds = not _is_lagging(measured)
+    limit_ms = max(_MAX_LAG_MS, (measured.latency_ms(Phase.FLOOD, 95) or 0) * _MAX_LAG_SHARE)
+    holds = is_within(measured.lag_ms, limit_ms)
     if not holds:
         detail += "; lower --rate or free up CPU"
-    return require("Simulator lag", detail, holds=holds)
+    return require("Simulator lag", detail, Reading(measured.lag_ms, limit_ms, "ms"), holds=holds)
 
 
 def check_generator(spec: RunSpec, measured: Measurements) -> Check:
     sent = measured.generated - measured.missed
     target = int(spec.rate * measured.flood_s)
-    holds = sent >= min(target * _MIN_RATE_SHARE, target - _MAX_UNSENT_UPDATES)
+    minimum = min(target * _MIN_RATE_SHARE, max(target - _MAX_UNSENT_UPDATES, 0))
+    holds = sent >= minimum
     detail = "sent in a single burst"
     if spec.rate:
         detail = f"sent {sent / measured.flood_s:,.0f}/s, target {spec.rate:,}/s"
@@ -69,7 +74,7 @@ def check_generator(spec: RunSpec, measured: Measurements) -> Check:
         detail += f"; {measured.missed:,} requests failed, see Locust's report"
     elif not holds:
         detail += "; lower --rate or free up CPU"
-    return require("Generated load", detail, holds=holds)
+    return require("Generated load", detail, Reading(sent, minimum, "updates"), holds=holds)
 
 
 def check_slow_mode(spec: RunSpec, measured: Measurements) -> Check:
@@ -77,7 +82,8 @@ def check_slow_mode(spec: RunSpec, measured: Measurements) -> Check:
     detail = f"{measured.refused_calls:,} messages were rate-limited (HTTP 429)"
     if not holds:
         detail += "; raise --rate or --duration"
-    return require("Slow mode triggered", detail, holds=holds)
+    reading = Reading(measured.refused_calls, spec.flooding_rooms, "calls")
+    return require("Slow mode triggered", detail, reading, holds=holds)
 
 
 def check_backlog(backlog: int) -> Check:
@@ -85,4 +91,4 @@ def check_backlog(backlog: int) -> Check:
     detail = f"{backlog:,} guesses were queued when scoring resumed"
     if not holds:
         detail += f"; raise --players to reach {BACKLOG:,}"
-    return require("Initial backlog", detail, holds=holds)
+    return require("Initial backlog", detail, Reading(backlog, BACKLOG, "guesses"), holds=holds)

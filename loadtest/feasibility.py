@@ -67,11 +67,14 @@ def fit_duration(spec: RunSpec) -> RunSpec:
 
 
 def explain_infeasible(spec: RunSpec) -> str | None:
-    """Return why a run can't pass on any machine and what to change, or None if it can."""
+    """Return why a run can't pass on any machine and what to change, or None if it can.
+
+    A ramp may have any rate, because it is meant to fail at some point.
+    """
     if conflict := _explain_conflict(spec):
         return f"--scenario {spec.scenario} {conflict}"
     for option, value, ranges in (
-        ("--rate", spec.rate, _list_rate_ranges(spec)),
+        ("--rate", spec.rate, [] if spec.is_in_ramp else _list_rate_ranges(spec)),
         ("--duration", spec.duration_s, _list_duration_ranges(spec)),
         ("--players", spec.players, _list_player_ranges(spec)),
     ):

@@ -61,6 +61,7 @@ def summarize_offers(offers: Sequence[Offer], ended_s: float) -> Flood:
         scored=scored,
         refused=len(offers) - len(latencies_ms),
         waiting=len(latencies_ms) - scored,
+        stored=sum(offer.scored_s is not None for offer in offers),
         garbled=sum(offer.is_garbled for offer in offers),
         **_summarize_latencies(latencies_ms),
     )
@@ -88,6 +89,7 @@ def summarize_responses(offered: int, responses: Sequence[Response]) -> Flood:
         scored=len(latencies_ms),
         refused=len(responses) - len(latencies_ms),
         waiting=offered - len(responses),
+        stored=len(latencies_ms),
         **_summarize_latencies(latencies_ms),
     )
 

@@ -50,6 +50,8 @@ class RunSpec:
         players: The number of players in each flooding room.
         workers: The number of worker processes, or None for the default.
         ceiling: The effective room ceiling, or None for the default.
+        max_p95_ms: The tester's limit on quiet-room p95 latency, or None to apply ours.
+        is_in_ramp: Whether other runs differ from this one in their rate.
         is_control: Whether this is a control run, which is exempt from the latency limits.
     """
 
@@ -65,11 +67,17 @@ class RunSpec:
     workers: int | None
     ceiling: int | None
     round_trip_ms: int
+    max_p95_ms: int | None = None
+    is_in_ramp: bool = False
     is_control: bool = False
 
     def to_control(self, variant: VariantName) -> RunSpec:
         """Return the control run for this spec. Runs that differ only in ceiling share one."""
         return replace(self, variant=variant, ceiling=None, is_control=True)
+
+    def without_rate(self) -> RunSpec:
+        """Return what the runs of a ramp have in common. Their duration depends on the rate."""
+        return replace(self, rate=0, duration_s=0, is_in_ramp=False)
 
     @property
     def flood(self) -> Scenario:
@@ -88,12 +96,14 @@ class RunSpec:
 
     @property
     def choices(self) -> list[str]:
-        """Display labels for the ``--workers`` and ``--ceiling`` values, if they were given."""
+        """Display labels for the ``--workers`` and ``--ceiling`` values, and the rate in a ramp."""
         choices = []
         if self.workers is not None:
             choices.append(_describe_workers(self.workers))
         if self.ceiling is not None:
             choices.append(f"ceiling {self.ceiling}")
+        if self.is_in_ramp:
+            choices.append(f"rate {self.rate}")
         return choices
 
     @property
@@ -187,6 +197,8 @@ class RunSpec:
         ``getUpdates`` returns updates in order, so no bot can fetch a guess before the burst that
         precedes it. In ``slow-cpu``, the wait for the next poll would hide the time in the bot.
         """
+        if self.max_p95_ms is not None:  # that limit is about what players see
+            return False
         return self.via == "polling" and (self.scenario == "burst" or self.flood.cpu_ms > 0)
 
     @property

@@ -20,6 +20,7 @@ def test_every_sent_guess_is_counted_as_scored_rejected_or_waiting() -> None:
         scored=1,
         refused=1,
         waiting=2,
+        stored=2,
         garbled=1,
         p50_ms=3_000,
         p95_ms=4_000,
