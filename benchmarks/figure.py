@@ -14,7 +14,7 @@ from bot.runtime.valkey import EmbeddedValkey
 class Figure:
     """A measured value, optionally with its ratio to the result named in ``reference``.
 
-    ``aim`` is the guarantee from docs/reliability-tests.md.
+    ``aim`` is the target for the value.
     """
 
     what: str

@@ -41,7 +41,7 @@ def retry_forever(
 
     def log_failure(state: RetryCallState) -> None:
         error = state.outcome.exception() if state.outcome else None
-        log_outage(log_event, error=summarize_error(error), **log_fields)
+        warn_once_a_minute(log_event, error=summarize_error(error), **log_fields)
 
     return AsyncRetrying(
         retry=retry_if_exception(is_transient),
@@ -64,7 +64,7 @@ async def call_with_retries[T](
     except Exception as error:
         if not is_transient(error):
             raise
-        log_outage(log_event, error=summarize_error(error))
+        warn_once_a_minute(log_event, error=summarize_error(error))
     return await retry_forever(is_transient, log_event, stop=stop)(call)
 
 
@@ -76,7 +76,7 @@ def build_backoff(max_backoff_s: float = MAX_BACKOFF_S) -> wait_random_exponenti
     return wait_random_exponential(multiplier=0.1, min=0.05, max=max_backoff_s)
 
 
-def log_outage(event: str, **fields: str) -> None:
+def warn_once_a_minute(event: str, **fields: str) -> None:
     """Log a warning, unless this process has logged the same one in the last minute.
 
     This avoids flooding the log during an outage, when many tasks fail every second.

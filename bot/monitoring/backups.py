@@ -21,7 +21,7 @@ async def describe_last_backup(redis: RedisClient, now_ms: int) -> str:
     """Describe the age and size of the last backup, or link to the runbook if there is none."""
     backup: Any = await redis.hgetall(redis_keys.LAST_BACKUP)
     if not backup:
-        return "No backup yet. See docs/runbook.md#back-up-and-restore"
+        return "No backup yet. See docs/backups.md#every-night"
     age = Renderer().render_duration(now_ms - int(backup[b"made_ms"]))
     size = filesize.decimal(int(backup[b"size_bytes"]))
     return f"Last backup: {age} ago, {size}."

@@ -7,7 +7,7 @@ from typing import Final
 from bot.telegram.client.api import open_session
 from engine import redis_keys
 from engine.lanes import REDIS_ERRORS, RedisClient, write_even_if_full
-from engine.retries import is_set_within, log_outage
+from engine.retries import is_set_within, warn_once_a_minute
 from engine.service.core.tasks import cancel_on_stop
 
 _TIMEOUT_S: Final = 5
@@ -46,7 +46,7 @@ class PublicUrlMonitor:
             await write_even_if_full(self._redis, "SET", self._key, "", "EX", _REMEMBERED_S)
         elif self.is_up is not None or await self._redis.exists(self._key):
             self.is_up = False
-            log_outage("public_url_down", error=error)
+            warn_once_a_minute("public_url_down", error=error)
 
 
 async def find_error(url: str) -> str | None:

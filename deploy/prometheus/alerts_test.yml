@@ -80,7 +80,7 @@ tests:
       - {series: 'codemojex_oldest_job_seconds{job="room-resumed", queue="cm"}', values: "0x19 900 0x20"}
       - {series: 'codemojex_oldest_message_seconds{job="busy-chat"}', values: "90x40"}
       - {series: 'codemojex_queue_jobs{job="backlog", queue="cm", state="waiting"}', values: "50000x40"}
-      - {series: 'codemojex_updates_total{job="refusals", outcome="refused"}', values: "0+100x40"}
+      - {series: 'codemojex_updates_total{job="refusals", outcome="rejected"}', values: "0+100x40"}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 20m, exp_samples: []}
 

@@ -102,8 +102,8 @@ def percent(points: int, places: int) -> int:
 def count_round_stars(winner_misses: int) -> int:
     """Return the stars for a win against others, given the stored ``Round.winner_misses``.
 
-    That is 0 or at least ``MISS_LIMIT``, so a win earns all stars or none. Values in between were
-    stored by 0.22.0, which took a star for every ten, and those wins keep what they were awarded.
+    A new win stores 0 or at least ``MISS_LIMIT``, so it earns all stars or none. A stored value in
+    between costs a star for every ten.
     """
     return max(ROUND_STARS - winner_misses // 10, 0)
 

@@ -29,7 +29,7 @@ from bot.web.console.views import Context, Views
 from bot.web.credentials import read_credentials
 from bot.web.streams import EventStreams
 from engine.game.operations import Operator
-from engine.retries import is_set_within, log_outage
+from engine.retries import is_set_within, warn_once_a_minute
 from engine.service.core import directory
 from engine.service.core.context import Services
 from engine.service.core.errors import SERVER_ERRORS, describe_error, is_bug
@@ -233,7 +233,7 @@ def _explain(error: Exception) -> HTTPException:
     if isinstance(error, BadLimitError):
         return HTTPException(400, str(error))
     if not is_bug(error):
-        log_outage("console_unavailable", error=describe_error(error))
+        warn_once_a_minute("console_unavailable", error=describe_error(error))
         return HTTPException(503, "Redis or the database is not responding.")
     _log.error("console_failed", exc_info=error)
     return HTTPException(500, "Internal error. Please report this bug and include the log.")

@@ -20,7 +20,7 @@ from engine.game.model import ListedGuess
 from engine.game.request_id import RequestId
 from engine.ids import PlayerId, RoomId, RoundId
 from engine.lanes.server import reset_pools
-from engine.retries import is_set_within, log_outage
+from engine.retries import is_set_within, warn_once_a_minute
 from engine.service.core.context import Services
 from engine.service.core.errors import describe_error, is_server_error, log_error
 from engine.service.core.tasks import cancel_on_stop
@@ -153,7 +153,7 @@ class RoomFeed:
             except Exception as error:
                 if not is_server_error(error):
                     raise
-                log_outage("subscription_lost", error=describe_error(error))
+                warn_once_a_minute("subscription_lost", error=describe_error(error))
                 await is_set_within(stop, 1)
         self._is_closed = True
         for room in list(self._rooms.values()):

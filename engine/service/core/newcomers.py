@@ -52,6 +52,6 @@ async def move_guesses(
     """
     for job in await list_guesses(services, tg_user_id):
         lanes = services.guesses.of(job.group)
-        is_earlier = job.seq // 1_000 <= until_ms
+        is_earlier = job.enqueued_ms <= until_ms
         if is_earlier and not await lanes.reassign(job.id, job.group, player_id):
             await lanes.drain_by_id([job.id])

@@ -78,7 +78,7 @@ async def wait_for_scoring(services: Services, request: Request, room: Room, rou
     is_ending = round_.is_closed_at(clock.now_ms()) and not is_throttled(ceiling, len(queued))
     # A code that has waited for an earlier command was enqueued after this one was received.
     win = next((each for each in queued if each.wins(round_)), None)
-    won_ms = win.job.seq // 1_000 if win else 0  # `seq` is the enqueue time in microseconds
+    won_ms = win.job.enqueued_ms if win else 0
     if is_ending or won_ms:
         until_ms = max(request.received_ms, clock.started_ms, won_ms) + _ENDING_WAIT_MS
     while queued and clock.now_ms() < until_ms:

@@ -17,6 +17,7 @@ from engine.lanes import NO_CAP, Submission
 from engine.service.core import updates
 from engine.service.core.context import Services
 from engine.service.core.requests import Request
+from engine.service.core.update_metadata import UpdateMetadata
 from engine.service.play.validation import ValidGuess
 
 _FIRST_UPDATE_ID: Final = 2**32
@@ -38,7 +39,7 @@ class MiniAppGuess(NamedTuple):
             Account(content["from"]["id"], content["from"]["name"]),
             content["request_id"],
             content["language"],
-            received_ms=content[updates.RECEIVED],
+            received_ms=UpdateMetadata.read(content).received_ms,
         )
         return cls(request, content["round_id"], tuple(content["emoji_ids"]))
 
@@ -56,10 +57,10 @@ async def try_to_wait(services: Services, guess: ValidGuess) -> bool:
         "from": {"id": guess.account.tg_user_id, "name": guess.account.name},
         "request_id": request.request_id,
         "language": request.language,
-        updates.RECEIVED: services.clock.now_ms(),
         "round_id": guess.round.id,
         "emoji_ids": guess.emoji_ids,
     }
+    UpdateMetadata(received_ms=services.clock.now_ms()).add_to(content)
     # A repeated request gets the same job ID.
     update_id = _FIRST_UPDATE_ID + int.from_bytes(sha256(request.request_id.encode()).digest()[:6])
     job = Submission(

@@ -16,7 +16,7 @@ from engine.game.messages import Messages
 from engine.game.model import BoardMessage, Room
 from engine.ids import MessageId, RoomId
 from engine.lanes import Job
-from engine.retries import call_with_retries, log_outage, summarize_error
+from engine.retries import call_with_retries, summarize_error, warn_once_a_minute
 from engine.service.core import directory, errors
 from engine.service.core.context import Services
 from engine.service.workers.messenger import Messenger
@@ -71,7 +71,7 @@ class Receipts:
         except Exception as error:
             if not errors.is_server_error(error):
                 raise
-            log_outage(_NOT_RECORDED, error=summarize_error(error))
+            warn_once_a_minute(_NOT_RECORDED, error=summarize_error(error))
         await _leave_handover(self._services, receipt)
         return []
 

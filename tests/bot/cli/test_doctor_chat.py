@@ -7,7 +7,7 @@ from subprocess import Popen
 
 import pytest
 
-from bot.cli.doctor_chat import check_chat
+from bot.cli.doctor.chat import check_chat
 from bot.texts.render import Renderer
 from testbed.fake_telegram import Call, Chat, FakeTelegram, Fault, User
 from testbed.rounds import live_boards, read_round, start_round

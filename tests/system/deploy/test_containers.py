@@ -15,7 +15,8 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from bot.runtime.valkey import VALKEY, EmbeddedValkey
-from bot.settings import PREFIX, Settings
+from bot.settings import Settings
+from bot.settings.model import PREFIX
 from bot.web.server import serve
 
 pytestmark = pytest.mark.slow

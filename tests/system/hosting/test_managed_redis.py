@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 from redis.asyncio import Redis
 
-from bot.cli.doctor import _check_primaries, _Report
+from bot.cli.doctor.primaries import check_primaries
+from bot.cli.doctor.report import Report
 from bot.errors import ProgramError
 from bot.runtime.startup import check_replicas, open_redis, open_services
 from bot.runtime.valkey import EmbeddedValkey
@@ -141,7 +142,7 @@ async def test_limits_are_restored_periodically_if_server_info_is_empty(
         await Maintenance(services).restore_messages_and_limits()
         assert await services.redis.ttl(redis_keys.LIMITS_SYNCED) > 0
         replicated = settings.model_copy(update={"redis_replicas": 1})
-        await _check_primaries(_Report(), replicated, services.redis)
+        await check_primaries(Report(), replicated, services.redis)
     printed = capsys.readouterr().out
     assert "warning  can't verify the persistence" in printed
     assert "warning  can't verify the number of Redis replicas" in printed
@@ -153,5 +154,5 @@ async def test_doctor_warns_if_the_acl_hides_the_fsync_setting(
     with EmbeddedValkey(tmp_path, options={"appendfsync": "everysec"}) as server:
         async with open_redis(server.url) as redis:
             await redis.acl_setuser("default", enabled=True, nopass=True, commands=["-config"])
-            await _check_primaries(_Report(), load_settings(), redis)
+            await check_primaries(Report(), load_settings(), redis)
     assert re.search("warning .* `CONFIG GET appendfsync`", capsys.readouterr().out)

@@ -22,7 +22,7 @@ from tests.support.databases import migrate
 pytestmark = pytest.mark.slow
 
 ROOT: Final = Path(__file__).parents[3]
-GUIDE: Final = (ROOT / "docs/dumps.md").read_text()
+GUIDE: Final = (ROOT / "docs/backups.md").read_text()
 DUMP: Final = 'valkey-cli -h HOST --rdb game-1.rdb && pg_dump -Ox -f game-1.sql "$DATABASE_URL"'
 IS_EXPOSED: Final = "SELECT has_table_privilege('anon', 'rounds', 'SELECT')"
 

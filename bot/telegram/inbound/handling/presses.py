@@ -20,7 +20,6 @@ from bot.telegram.client.telegram_client import TelegramClient
 from bot.telegram.client.toasts import Toast
 from bot.telegram.inbound.handling import comments
 from bot.telegram.inbound.handling.menu_presses import MenuPresses
-from bot.telegram.inbound.parsing.envelopes import IS_ON_BOARD
 from bot.telegram.inbound.parsing.senders import (
     choose_location,
     locate_message,
@@ -39,6 +38,7 @@ from engine.service.core import directory
 from engine.service.core.context import Services
 from engine.service.core.deleted import AccountDeletedError
 from engine.service.core.requests import Outcome, Request
+from engine.service.core.update_metadata import UpdateMetadata
 from engine.service.daily.groups import join_group
 from engine.service.play.views import read_own_guesses, read_rules
 
@@ -121,7 +121,7 @@ class PressHandler:
         if button is Button.SHOWS_RULES:
             rules = await read_rules(self._services, request)
             return Toast(renderer.render_rules_toast(rules), may_follow_missed_score=False)
-        if query.api_kwargs.get(IS_ON_BOARD):  # *Resume*, the only button of a paused board
+        if _is_on_board(query):  # *Resume*, the only button of a paused board
             is_over = await directory.read_open_round(self._services, request.location) is None
             await self._remove_old_board(query, request.location, is_over=is_over)
         command = find_command(text)
@@ -184,7 +184,7 @@ class PressHandler:
 
         Duplicate boards can appear when a send is retried after getting no response.
         """
-        if query.message is None or not query.api_kwargs.get(IS_ON_BOARD):
+        if query.message is None or not _is_on_board(query):
             return
         message_id = query.message.message_id
         if is_over or message_id < await boards.read_newest_board(self._services.redis, location):
@@ -209,3 +209,7 @@ class PressHandler:
             return None
         rooms = await directory.read_rooms(self._services, [action.room_id])
         return rooms.get(action.room_id)
+
+
+def _is_on_board(query: CallbackQuery) -> bool:
+    return bool(UpdateMetadata.read(query.api_kwargs).is_on_board)

@@ -8,17 +8,13 @@ from bot.command_parser import find_button, find_command, find_explicit_guess
 from bot.commands import Button, Check
 from bot.telegram.buttons import callback_data
 from bot.telegram.client.api import Json
-from bot.telegram.inbound.parsing.senders import (
-    REJECTION,
-    REJECTION_FORMAT,
-    find_sender,
-    is_automated,
-)
+from bot.telegram.inbound.parsing.senders import REJECTION_FORMAT, find_sender, is_automated
 from engine import ids
 from engine.game.messages import Rejection
 from engine.game.request_id import Press, RequestId, message_request_id
 from engine.game.settings import Choice, MenuPage
 from engine.service.core import updates
+from engine.service.core.update_metadata import UpdateMetadata
 
 _MEMBERSHIP_FIELDS: Final = frozenset(
     {
@@ -29,14 +25,6 @@ _MEMBERSHIP_FIELDS: Final = frozenset(
         "new_chat_title",
     }
 )
-IS_ON_BOARD: Final = "is_on_board"
-"""Custom field added to a callback query if the pressed button is on a board message."""
-LAST_LOSS: Final = "last_loss"
-"""Custom field of a callback query: when a press of its draft may have been lost."""
-IS_MUTED: Final = "is_muted"
-"""Custom field of a callback query that overrides what the database says about its sender."""
-REPEATS: Final = "repeats"
-"""Custom field of a waiting callback query: the ID of the press whose guess it sends again."""
 
 
 class UpdateKind(Enum):
@@ -99,6 +87,10 @@ class Envelope:
         return message_request_id(self.tg_chat_id, self.content.get("message_id", 0))
 
     @property
+    def metadata(self) -> UpdateMetadata:
+        return UpdateMetadata.read(self.content)
+
+    @property
     def is_press(self) -> bool:
         return "callback_query" in self.update
 
@@ -125,7 +117,7 @@ class Envelope:
     @property
     def is_rejected(self) -> bool:
         """Whether this is a guess that only waits for an explanation."""
-        return REJECTION in self.content
+        return self.metadata.rejection is not None
 
     @property
     def is_private(self) -> bool:
@@ -152,16 +144,17 @@ class Envelope:
         data = self.content.get("data")
         return callback_data.decode(data) if data else None
 
-    def add_field(self, name: str, value: object) -> Self:
-        """Return a copy whose message or callback query has a custom field."""
-        content = self.content | {name: value}
+    def add_metadata(self, metadata: UpdateMetadata) -> Self:
+        """Return a copy whose message or callback query also has the given metadata."""
+        content = dict(self.content)
+        metadata.add_to(content)
         key = "callback_query" if self.is_press else "message"
         return replace(self, update=self.update | {key: content}, content=content)
 
     def add_rejection(self, rejection: Rejection) -> Self:
         """Return a copy that tells the handler why this guess was rejected."""
         fields = REJECTION_FORMAT.dump_python(rejection, mode="json", exclude_defaults=True)
-        return self.add_field(REJECTION, fields)
+        return self.add_metadata(UpdateMetadata(rejection=fields))
 
 
 def read_envelope(update: Json) -> Envelope:

@@ -15,8 +15,8 @@ from telegram.constants import ChatType, MessageAttachmentType
 from bot.command_parser import find_command, sanitize_input
 from bot.telegram.buttons import callback_data
 from bot.telegram.client.api import Json
-from bot.telegram.inbound.parsing.envelopes import IS_ON_BOARD
 from engine.game.parsing import OMITTED
+from engine.service.core.update_metadata import UpdateMetadata
 
 ALLOWED_UPDATES: Final = ("message", "callback_query", "my_chat_member", "chat_member")
 """The kinds of update that we ask Telegram for. ``sanitize_update`` keeps no others."""
@@ -105,7 +105,7 @@ def _sanitize_press(query: Json) -> Json:
         # Callback data can be forged for any message with buttons. Handlers delete outdated boards,
         # so verify that this message really is a board.
         if _is_on_board(query):
-            sanitized[IS_ON_BOARD] = True
+            UpdateMetadata(is_on_board=True).add_to(sanitized)
         elif replied := query["message"].get("reply_to_message"):  # it may be a channel post
             sanitized["message"]["reply_to_message"] = _keep_location(replied)
     return sanitized

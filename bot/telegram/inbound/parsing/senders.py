@@ -14,11 +14,9 @@ from engine.game.model import Account, ChatLocation, Room
 from engine.game.request_id import Press, message_request_id
 from engine.service.core.requests import Request
 from engine.service.core.traffic import find_thread_id
-from engine.service.core.updates import RECEIVED, SENT, WAITS
+from engine.service.core.update_metadata import UpdateMetadata
 from engine.service.play.validation import TypedText
 
-REJECTION: Final = "rejection"
-"""Custom message field for ``Request.rejection``."""
 REJECTION_FORMAT: Final = TypeAdapter(Rejection)
 
 
@@ -57,18 +55,19 @@ def read_request(message: Json, language: str | None) -> Request:
     location = locate_message(message)
     account = read_author(message)
     replied = message.get("reply_to_message", {})
-    rejection = message.get(REJECTION)
+    metadata = UpdateMetadata.read(message)
+    rejection = metadata.rejection
     return Request(
         location,
         account,
         message_request_id(location.tg_chat_id, message["message_id"]),
         language,
         is_channel=account is None and find_sender(message)["id"] != location.tg_chat_id,
-        received_ms=message.get(RECEIVED),
+        received_ms=metadata.received_ms,
         channel_post_id=replied["message_id"] if replied.get("is_automatic_forward") else None,
-        sent_ms=message.get(SENT),
-        rejection=rejection and REJECTION_FORMAT.validate_python(rejection),
-        has_waited=WAITS in message,
+        sent_ms=metadata.sent_ms,
+        rejection=REJECTION_FORMAT.validate_python(rejection) if rejection else None,
+        has_waited=metadata.is_waiting,
     )
 
 
@@ -77,9 +76,14 @@ def read_press(
 ) -> Request:
     """Build the request of a button press."""
     request_id = Press(query["from"]["id"], query["id"]).request_id
-    received_ms = query.get(RECEIVED)
+    metadata = UpdateMetadata.read(query)
     return Request(
-        location, account, request_id, language, received_ms=received_ms, sent_ms=query.get(SENT)
+        location,
+        account,
+        request_id,
+        language,
+        received_ms=metadata.received_ms,
+        sent_ms=metadata.sent_ms,
     )
 
 

@@ -22,7 +22,7 @@ from bot.telegram.inbound.receiving.update_mode import UpdateMode
 from bot.telegram.inbound.routing.inbox import Inbox
 from bot.telegram.inbound.routing.stream import Poll
 from engine.lanes import REDIS_ERRORS
-from engine.retries import is_set_within, log_outage, monotonic_ms, summarize_error
+from engine.retries import is_set_within, monotonic_ms, summarize_error, warn_once_a_minute
 from engine.service.core.context import Services
 from engine.service.core.tasks import cancel_on_stop
 
@@ -143,7 +143,7 @@ class Poller:
         try:
             info = await self._bot.get_webhook_info()
         except TelegramError as error:
-            log_outage("backlog_unknown", error=summarize_error(error))
+            warn_once_a_minute("backlog_unknown", error=summarize_error(error))
         else:
             self._shedder.detector.record_backlog(info.pending_update_count)
             self._inbox.stream.lost_presses.record_backlog(oldest_id, info.pending_update_count)

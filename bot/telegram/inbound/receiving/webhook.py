@@ -26,7 +26,7 @@ from bot.telegram.inbound.receiving.update_mode import UpdateMode
 from bot.telegram.inbound.receiving.webhook_time import CHECK_S, CONNECTIONS, WebhookTime
 from bot.telegram.inbound.routing.inbox import Inbox
 from engine.batcher import Batcher
-from engine.retries import log_outage
+from engine.retries import warn_once_a_minute
 from engine.service.core.context import Services
 from engine.service.core.metrics import ExceededLimit
 from engine.service.core.tasks import repeat
@@ -178,7 +178,7 @@ class Webhook:
                 f"Telegram rejected the webhook {self._url} ({error.message}); correct "
                 "CODEMOJEX_PUBLIC_URL, or set CODEMOJEX_UPDATE_MODE=polling"
             )
-            log_outage("webhook_refused", error=self.problem)
+            warn_once_a_minute("webhook_refused", error=self.problem)
             self._record.webhook_rejection = self.problem
             raise
         self._record.webhook_rejection = None

@@ -18,7 +18,7 @@ from bot.telegram.inbound.routing.lost_presses import NEARLY_FULL
 from bot.telegram.inbound.routing.stream import PRESS_LIFETIME_MS, mark_if_late
 from engine.service.core.context import Services
 from engine.service.core.traffic import locate_update
-from engine.service.core.updates import SENT
+from engine.service.core.update_metadata import UpdateMetadata
 from engine.service.core.watermark import save_chat_watermark
 
 CONNECTIONS: Final = 100
@@ -148,7 +148,7 @@ class WebhookTime:
         for update in updates:
             tg_chat_id, _thread_id = locate_update(update) or (0, 0)
             content = update.get("message") or update.get("callback_query", {})
-            sent_ms = content.get(SENT)
+            sent_ms = UpdateMetadata.read(content).sent_ms
             self._arrivals[_find_source(update)] = _Arrival(tg_chat_id, sent_ms)
             if not content:
                 continue

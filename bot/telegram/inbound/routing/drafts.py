@@ -19,7 +19,7 @@ from engine.game.request_id import Press
 from engine.ids import RoundId
 from engine.lanes import RedisClient
 from engine.lanes.server import COMMON_TAG, Command, Server, read_script, register_script
-from engine.retries import log_outage
+from engine.retries import warn_once_a_minute
 
 
 class Edit(StrEnum):
@@ -124,7 +124,7 @@ def _parse_state(reply: Sequence[Any]) -> PressState:
     is_sent, is_duplicate, is_double_tap, has_missed_score = map(bool, flags)
     if damaged_key:
         prefix, _, _tg_user_id = damaged_key.decode().rpartition(":")
-        log_outage("damaged_key_replaced", key=f"{prefix}:USER_ID")
+        warn_once_a_minute("damaged_key_replaced", key=f"{prefix}:USER_ID")
     return PressState(
         emoji_ids=tuple(emoji_ids.decode().split()),
         guess=None if guess is None else tuple(guess.decode().split()),

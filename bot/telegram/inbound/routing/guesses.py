@@ -16,9 +16,9 @@ from bot.telegram.inbound.parsing.senders import read_typed_text
 from bot.telegram.inbound.routing.keypad import Keypad, Tap
 from bot.telegram.inbound.routing.waiting import (
     Candidate,
-    Verdict,
+    CheckResult,
+    count_pending_by_chat,
     may_wait,
-    read_lines,
     select_waiting,
 )
 from engine.game import parsing
@@ -26,13 +26,13 @@ from engine.game.messages import Rejection
 from engine.game.model import Ban, ChatLocation
 from engine.service.core.context import Services
 from engine.service.core.requests import Outcome, Request
-from engine.service.core.updates import WAITS
+from engine.service.core.update_metadata import UpdateMetadata
 from engine.service.play import intake, validation
 from engine.service.play.miniapp_guesses import MiniAppGuess
 from engine.service.play.validation import GuessContext, TypedText, ValidGuess
 
 _Contexts = dict[Envelope, GuessContext]
-_Verdicts = dict[Envelope, Verdict]
+_Checks = dict[Envelope, CheckResult]
 
 
 class _Batch(NamedTuple):
@@ -52,6 +52,17 @@ class _Batch(NamedTuple):
         if text := self.texts.get(envelope):
             return parsing.is_code(text.text, round_)
         return self.taps[envelope].guess == round_.secret
+
+    def is_dropped(self, envelope: Envelope) -> bool:
+        """Return whether an update is from an ignored player, or taps a round that is over."""
+        tap = self.taps.get(envelope)
+        return Ban.IGNORED in self.contexts[envelope].bans or (tap is not None and not tap.round)
+
+    def build_waiting(self, envelope: Envelope) -> Envelope:
+        """Return the copy of a text or tap that waits in the update queue."""
+        if tap := self.taps.get(envelope):
+            return tap.build_waiting()
+        return envelope.add_metadata(UpdateMetadata(waiting_emoji_ids=()))
 
 
 class Leftovers(NamedTuple):
@@ -83,32 +94,34 @@ class Guesses:
         """
         self._remember_former_chats(envelopes)
         batch = await self._read(envelopes)
-        verdicts = self._check(batch, batch.contexts)
-        unsure = [each for each in verdicts if may_wait(batch.contexts[each], verdicts[each])]
+        checks = self._check(batch, batch.contexts)
+        unsure = [each for each in checks if may_wait(batch.contexts[each], checks[each])]
         if not unsure:
-            return await self._finish(envelopes, batch, verdicts, waiting=())
-        lines = await read_lines(self._services, unsure)
+            return await self._finish(envelopes, batch, checks, waiting=())
+        pending_by_chat = await count_pending_by_chat(self._services, unsure)
         # A command leaves the queue only after its commit. If a room is read again now, its guesses
         # therefore find either the command queued or its effect.
         contexts = await self._read_contexts({each: batch.requests[each] for each in unsure})
         changed = {each: new for each, new in contexts.items() if new != batch.contexts[each]}
         batch.contexts.update(changed)
-        verdicts |= self._check(batch, changed)
+        checks |= self._check(batch, changed)
         candidates = {
-            each: Candidate(batch.contexts[each], verdicts[each], partial(batch.is_code, each))
+            each: Candidate(batch.contexts[each], checks[each], partial(batch.is_code, each))
             for each in unsure
         }
-        waiting = select_waiting(envelopes, urgent, lines, candidates, self._services.capacity)
-        return await self._finish(envelopes, batch, verdicts, waiting)
+        waiting = select_waiting(
+            envelopes, urgent, pending_by_chat, candidates, self._services.capacity
+        )
+        return await self._finish(envelopes, batch, checks, waiting)
 
     async def accept_queued(self, envelopes: Sequence[Envelope]) -> Leftovers:
         """Accept guesses whose turn in the update queue has come. None of them waits again."""
         batch = await self._read(envelopes)
-        verdicts = self._check(batch, batch.contexts)
-        by_chat = {each.tg_chat_id: batch.contexts[each] for each in verdicts if verdicts[each]}
+        checks = self._check(batch, batch.contexts)
+        by_chat = {each.tg_chat_id: batch.contexts[each] for each in checks if checks[each]}
         for context in by_chat.values():
             await intake.reopen_if_unreachable(self._services, context)
-        return await self._finish(envelopes, batch, verdicts, waiting=())
+        return await self._finish(envelopes, batch, checks, waiting=())
 
     async def _read(self, envelopes: Sequence[Envelope]) -> _Batch:
         """Read the texts of players, and apply the taps to their drafts."""
@@ -148,59 +161,53 @@ class Guesses:
             if former_tg_chat_id := envelope.content.get("migrate_from_chat_id"):
                 self._former_tg_chat_ids[envelope.tg_chat_id] = former_tg_chat_id
 
-    def _check(self, batch: _Batch, contexts: _Contexts) -> _Verdicts:
+    def _check(self, batch: _Batch, contexts: _Contexts) -> _Checks:
         """Validate everything but the taps that send no guess."""
         clock = self._services.clock
-        verdicts: _Verdicts = {}
+        checks: _Checks = {}
         for envelope, context in contexts.items():
             if text := batch.texts.get(envelope):
-                verdicts[envelope] = validation.check_text(context, text, clock)
+                checks[envelope] = validation.check_text(context, text, clock)
             elif guess := batch.miniapp_guesses.get(envelope):
-                verdict = validation.check_emoji_ids(
-                    context, guess.round_id, guess.emoji_ids, clock
-                )
-                verdicts[envelope] = verdict
+                check = validation.check_emoji_ids(context, guess.round_id, guess.emoji_ids, clock)
+                checks[envelope] = check
             elif (tap := batch.taps[envelope]).guess is not None:
                 amended = tap.amend(context)
-                verdict = validation.check_emoji_ids(amended, tap.edit.round_id, tap.guess, clock)
-                verdicts[envelope] = verdict
-        return verdicts
+                check = validation.check_emoji_ids(amended, tap.edit.round_id, tap.guess, clock)
+                checks[envelope] = check
+        return checks
 
     async def _finish(
         self,
         envelopes: Sequence[Envelope],
         batch: _Batch,
-        verdicts: _Verdicts,
+        checks: _Checks,
         waiting: Collection[Envelope],
     ) -> Leftovers:
-        ready = [each for each in envelopes if each not in waiting]
-        results = await self._enqueue({each: verdicts.get(each) for each in ready})
-        taps = batch.taps
-        if taps:
-            await self._keypad.answer(taps.values(), results)
-        rejected = {each: value for each, value in results.items() if isinstance(value, Rejection)}
-        ignored = [each for each, context in batch.contexts.items() if Ban.IGNORED in context.bans]
-        outdated = [each for each, tap in taps.items() if tap.round is None]
-        dropped = {*rejected, *ignored, *outdated}.difference(waiting)
-        self._services.metrics.traffic.count_dropped(each.update for each in dropped)
-        return Leftovers(
-            chatter=[each for each in ready if each.may_be_guess and each not in results],
-            rejected={
-                each: each.add_rejection(rejection)
-                for each, rejection in rejected.items()
-                if each in batch.texts
-            },
-            waiting={
-                each: taps[each].build_waiting() if each in taps else each.add_field(WAITS, ())
-                for each in waiting
-            },
-        )
+        """Enqueue the guesses that needn't wait, answer the taps, and sort the rest."""
+        ready = [each for each in envelopes if each in batch.contexts and each not in waiting]
+        results = await self._enqueue({each: checks.get(each) for each in ready})
+        if batch.taps:
+            await self._keypad.answer(batch.taps.values(), results)
+        copies = {each: batch.build_waiting(each) for each in waiting}
+        left = Leftovers(chatter=[], rejected={}, waiting=copies)
+        dropped = []
+        for envelope in ready:
+            result = results.get(envelope)
+            if isinstance(result, Rejection) or batch.is_dropped(envelope):
+                dropped.append(envelope.update)
+            if envelope.may_be_guess and result is None:
+                left.chatter.append(envelope)
+            elif envelope.may_be_guess and isinstance(result, Rejection):
+                left.rejected[envelope] = envelope.add_rejection(result)
+        self._services.metrics.traffic.count_dropped(dropped)
+        return left
 
-    async def _enqueue(self, verdicts: _Verdicts) -> dict[Envelope, Outcome | Rejection]:
+    async def _enqueue(self, checks: _Checks) -> dict[Envelope, Outcome | Rejection]:
         """Enqueue the valid guesses together, and return the result of every guess."""
-        valid = {each: guess for each, guess in verdicts.items() if isinstance(guess, ValidGuess)}
+        valid = {each: guess for each, guess in checks.items() if isinstance(guess, ValidGuess)}
         outcomes = await intake.enqueue(self._services, list(valid.values()))
         accepted = sum(isinstance(outcome, Outcome) for outcome in outcomes)
         self._services.metrics.updates.labels(Outcome.ACCEPTED).inc(accepted)
-        rejected = {each: value for each, value in verdicts.items() if isinstance(value, Rejection)}
+        rejected = {each: value for each, value in checks.items() if isinstance(value, Rejection)}
         return rejected | dict(zip(valid, outcomes, strict=True))

@@ -6,7 +6,6 @@
 import asyncio
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 from typing import Any, Final, NamedTuple
 
 from bot.telegram.buttons import callback_data
@@ -14,13 +13,7 @@ from bot.telegram.client.languages import choose_language
 from bot.telegram.client.telegram_client import TelegramClient
 from bot.telegram.client.toasts import Toast
 from bot.telegram.inbound.parsing import senders
-from bot.telegram.inbound.parsing.envelopes import (
-    IS_MUTED,
-    IS_ON_BOARD,
-    LAST_LOSS,
-    REPEATS,
-    Envelope,
-)
+from bot.telegram.inbound.parsing.envelopes import Envelope
 from bot.telegram.inbound.routing.drafts import DraftEdit, Drafts, Edit, PressState
 from bot.telegram.outbound import deletions
 from bot.texts.render import Renderer
@@ -33,7 +26,7 @@ from engine.service.core import directory
 from engine.service.core.clock import QueueClock
 from engine.service.core.context import Services
 from engine.service.core.requests import Outcome, Request
-from engine.service.core.updates import RECEIVED, WAITS
+from engine.service.core.update_metadata import UpdateMetadata
 from engine.service.play import rejections
 from engine.service.play.validation import GuessContext
 
@@ -59,8 +52,7 @@ class Tap(NamedTuple):
     @property
     def first_press_id(self) -> str | None:
         """The earlier press of *Guess* whose draft this one sends again, or None."""
-        first_press_id: str | None = self.envelope.content.get(REPEATS)
-        return first_press_id or self.state.first_press_id
+        return self.envelope.metadata.first_press_id or self.state.first_press_id
 
     def amend(self, context: GuessContext) -> GuessContext:
         """Add what only the update and its draft know to the context of the guess.
@@ -78,13 +70,17 @@ class Tap(NamedTuple):
 
     def build_waiting(self) -> Envelope:
         """Return a copy of the update that keeps what later updates could change."""
-        waiting = self.envelope.add_field(WAITS, self.guess)
-        waiting = waiting.add_field(REPEATS, self.first_press_id)
-        return waiting.add_field(IS_MUTED, self._is_muted)
+        metadata = UpdateMetadata(
+            waiting_emoji_ids=self.guess,
+            first_press_id=self.first_press_id,
+            is_muted=self._is_muted,
+        )
+        return self.envelope.add_metadata(metadata)
 
     @property
     def _is_muted(self) -> bool:
-        return bool(self.envelope.content.get(IS_MUTED, Ban.MUTED in self.context.bans))
+        is_muted = self.envelope.metadata.is_muted
+        return Ban.MUTED in self.context.bans if is_muted is None else is_muted
 
 
 class Keypad:
@@ -129,14 +125,16 @@ class Keypad:
         """Apply taps to their drafts, in order. Repeating this returns the same guesses."""
         if not contexts:
             return []
-        rounds = [_find_round(envelope, context) for envelope, context in contexts.items()]
-        build_edit = partial(_build_edit, self._services.clock)
-        edits = list(map(build_edit, contexts, contexts.values(), rounds, strict=True))
-        states = await self._drafts.apply(edits)
-        guesses = map(_find_guess, contexts, rounds, states, strict=True)
-        return list(
-            map(Tap, contexts, contexts.values(), edits, rounds, states, guesses, strict=True)
-        )
+        clock = self._services.clock
+        edits = {each: _build_edit(clock, each, context) for each, context in contexts.items()}
+        states = await self._drafts.apply(list(edits.values()))
+        taps = []
+        for (envelope, edit), state in zip(edits.items(), states, strict=True):
+            context = contexts[envelope]
+            round_ = _find_round(envelope, context)
+            guess = _find_guess(envelope, round_, state)
+            taps.append(Tap(envelope, context, edit, round_, state, guess))
+        return taps
 
     async def answer(
         self, taps: Collection[Tap], results: Mapping[Envelope, Outcome | Rejection]
@@ -147,7 +145,7 @@ class Keypad:
         for tap in taps:
             envelope = tap.envelope
             if toast := await self._build_toast(tap, results.get(envelope)):
-                received_ms = envelope.content[RECEIVED]
+                received_ms = envelope.metadata.received_ms
                 toast = toast._replace(round_id=tap.edit.round_id)
                 self._toasts.show(envelope.tg_chat_id, tap.edit.press, toast, received_ms)
                 shown += 1
@@ -191,9 +189,8 @@ class Keypad:
         """
         old_boards = set()
         for tap in taps:
-            query = tap.envelope.content
-            if query.get(IS_ON_BOARD):
-                message_id = query["message"]["message_id"]
+            if tap.envelope.metadata.is_on_board:
+                message_id = tap.envelope.content["message"]["message_id"]
                 if tap.round is None or message_id < tap.state.newest_board_id:
                     old_boards.add((tap.edit.location, message_id))
         removals = [deletions.schedule_old_board(self._services, *each) for each in old_boards]
@@ -215,12 +212,12 @@ def _find_round(envelope: Envelope, context: GuessContext) -> Round | None:
     return round_ if round_ and round_.id == _find_round_id(envelope) else None
 
 
-def _build_edit(
-    clock: QueueClock, envelope: Envelope, context: GuessContext, round_: Round | None
-) -> DraftEdit:
+def _build_edit(clock: QueueClock, envelope: Envelope, context: GuessContext) -> DraftEdit:
+    round_ = _find_round(envelope, context)
+    metadata = envelope.metadata
     press = Press(envelope.tg_sender_id, envelope.content["id"])
     draft = press, context.request.location, _find_round_id(envelope)
-    if round_ is None or WAITS in envelope.content:  # a forged round ID must create no Redis key
+    if round_ is None or metadata.is_waiting:  # a forged round ID must create no Redis key
         return DraftEdit(*draft, Edit.NONE)
     emoji_id = ""
     match envelope.action:
@@ -231,7 +228,7 @@ def _build_edit(
             edit = Edit.ERASE
         case _:
             edit = Edit.SEND
-    loss_ms = envelope.content.get(LAST_LOSS, 0)
+    loss_ms = metadata.last_loss_ms or 0
     if clock.to_round_time(round_, loss_ms) < round_.opened_ms:
         loss_ms = 0
     return DraftEdit(*draft, edit, emoji_id, round_.size.places, loss_ms)
@@ -242,8 +239,8 @@ def _find_guess(
 ) -> tuple[str, ...] | None:
     if not isinstance(envelope.action, callback_data.SubmitGuess):
         return None
-    if WAITS in envelope.content:
-        return tuple(envelope.content[WAITS])
+    if (emoji_ids := envelope.metadata.waiting_emoji_ids) is not None:
+        return tuple(emoji_ids)
     if round_ is None and state.guess is None and not state.is_sent:
         return state.emoji_ids  # it will be rejected, but the player may be told that it was right
     return state.guess

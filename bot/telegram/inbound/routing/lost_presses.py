@@ -11,11 +11,11 @@ from typing import Final
 from cachetools import TTLCache
 
 from bot.telegram.client.api import Json
-from bot.telegram.inbound.parsing.envelopes import LAST_LOSS
 from engine import redis_keys
 from engine.lanes import write_even_if_full
 from engine.redis_keys import DRAFT_TTL_S
 from engine.service.core.context import Services
+from engine.service.core.update_metadata import UpdateMetadata
 
 NEARLY_FULL: Final = 90_000
 """Telegram holds at most 100,000 updates. Those that don't fit get no ID, and leave no gap."""
@@ -49,7 +49,7 @@ class LostPresses:
         self._crowded_ids = range(min(known.start, next_id), max(known.stop, next_id + 1))
 
     def mark(self, received: Sequence[Json], kept: Sequence[Json], previous_id: int = 0) -> Losses:
-        """Set ``LAST_LOSS`` on each kept press that follows a loss, and return the new losses.
+        """Set ``last_loss_ms`` on each kept press that follows a loss, and return the new losses.
 
         ``previous_id`` is the ID of the update before ``received``, or 0 if that is unknown.
         """
@@ -67,7 +67,8 @@ class LostPresses:
             if update_id not in kept_by_id:
                 new[presser] = self._date_loss()
             elif loss_ms := max(losses.get(_ANYBODY, 0), losses.get(presser, 0)):
-                kept_by_id[update_id].get("callback_query", {})[LAST_LOSS] = loss_ms
+                press = kept_by_id[update_id].get("callback_query", {})
+                UpdateMetadata(last_loss_ms=loss_ms).add_to(press)
         return new
 
     def _date_loss(self) -> int:

@@ -10,7 +10,8 @@ from typing import NamedTuple
 from cachetools import TTLCache
 
 from bot.telegram.client.api import Json
-from bot.telegram.inbound.parsing.envelopes import IS_MUTED, Envelope
+from bot.telegram.inbound.parsing.envelopes import Envelope
+from engine.service.core.update_metadata import UpdateMetadata
 
 
 class _Status(NamedTuple):
@@ -26,7 +27,7 @@ class RecentMutes:
         """By Telegram chat ID and user ID."""
 
     def mark(self, envelopes: Sequence[Envelope], now_s: int) -> None:
-        """Add ``IS_MUTED`` to the presses that follow a change. ``now_s`` is the Unix time."""
+        """Set ``is_muted`` on the presses that follow a change. ``now_s`` is the Unix time."""
         for envelope in envelopes:
             update_id = envelope.update.get("update_id", 0)
             if "chat_member" in envelope.update:
@@ -39,7 +40,8 @@ class RecentMutes:
             elif envelope.is_press and self._statuses:
                 status = self._statuses.get((envelope.tg_chat_id, envelope.tg_sender_id))
                 if status is not None and status.update_id < update_id:  # a poll may be repeated
-                    envelope.content[IS_MUTED] = _is_muted(status.member, now_s)
+                    is_muted = _is_muted(status.member, now_s)
+                    UpdateMetadata(is_muted=is_muted).add_to(envelope.content)
 
     def _forget_chat(self, tg_chat_id: int) -> None:
         for key in list(self._statuses):

@@ -12,7 +12,7 @@ from bot.telegram.inbound.routing.lost_presses import Losses, LostPresses
 from engine import redis_keys
 from engine.lanes import write_even_if_full
 from engine.service.core.context import Services
-from engine.service.core.updates import SENT
+from engine.service.core.update_metadata import UpdateMetadata
 
 PRESS_LIFETIME_MS: Final = 150_000
 """Telegram discards a button press after this long."""
@@ -32,7 +32,7 @@ class Poll(NamedTuple):
 class Position(NamedTuple):
     """The IDs of the last stored poll, which Telegram may redeliver, and the stream time after it.
 
-    Redis stores these numbers in this order. Version 0.23.0 has stored only the first.
+    Redis stores these numbers in this order. Those after the first may be missing.
     """
 
     last_id: int = 0
@@ -129,7 +129,7 @@ class Stream:
 def mark_if_late(content: Json, sent_ms: int, received_ms: int) -> None:
     """Add the send time to a message or press, unless it has arrived promptly."""
     if sent_ms < received_ms - _MIN_DELAY_MS:
-        content[SENT] = sent_ms
+        UpdateMetadata(sent_ms=sent_ms).add_to(content)
 
 
 def _parse_numbers(saved: bytes | str | None) -> list[int]:

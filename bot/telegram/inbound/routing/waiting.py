@@ -19,13 +19,13 @@ from engine.service.core.capacity import Capacity
 from engine.service.core.context import Services
 from engine.service.play.validation import GuessContext, ValidGuess
 
-type Verdict = ValidGuess | Rejection | None
-"""None stands for emoji that would be taken for conversation."""
+type CheckResult = ValidGuess | Rejection | None
+"""The result of validating a guess. None stands for emoji that would be taken for conversation."""
 
 
 @dataclass(slots=True)
-class Line:
-    """The unhandled updates of a chat that keep Telegram's order."""
+class Pending:
+    """Counts the unhandled updates of a chat that keep Telegram's order."""
 
     commands: int = 0
     guesses: int = 0
@@ -37,23 +37,25 @@ class Candidate(NamedTuple):
     """A guess that may have to wait. ``is_code`` parses it again, so call it only if needed."""
 
     context: GuessContext
-    verdict: Verdict
+    check: CheckResult
     is_code: Callable[[], bool]
 
 
-def may_wait(context: GuessContext, verdict: Verdict) -> bool:
+def may_wait(context: GuessContext, check: CheckResult) -> bool:
     """Return False for a wrong guess in a running game, which needs no look at the queue."""
-    return _is_unreachable(context) or not isinstance(verdict, ValidGuess) or verdict.may_decide
+    return _is_unreachable(context) or not isinstance(check, ValidGuess) or check.may_decide
 
 
-async def read_lines(services: Services, envelopes: Collection[Envelope]) -> dict[int, Line]:
-    """Read the line of each chat that has sent one of these updates, by Telegram chat ID."""
+async def count_pending_by_chat(
+    services: Services, envelopes: Collection[Envelope]
+) -> dict[int, Pending]:
+    """Apply ``count_pending`` to the chats of these updates. The keys are Telegram chat IDs."""
     tg_chat_ids = {each.tg_chat_id for each in envelopes}
-    lines = await asyncio.gather(*(read_line(services, each) for each in tg_chat_ids))
-    return dict(zip(tg_chat_ids, lines, strict=True))
+    counts = await asyncio.gather(*(count_pending(services, each) for each in tg_chat_ids))
+    return dict(zip(tg_chat_ids, counts, strict=True))
 
 
-async def read_line(services: Services, tg_chat_id: int) -> Line:
+async def count_pending(services: Services, tg_chat_id: int) -> Pending:
     """Count the queued commands and waiting guesses of a chat.
 
     From ``Capacity.waiting`` updates on, nothing is parsed, and every update counts as a command.
@@ -61,51 +63,51 @@ async def read_line(services: Services, tg_chat_id: int) -> Line:
     queued = await updates.read_ordered_updates(services, tg_chat_id)
     if len(queued) >= services.capacity.waiting:
         count = await updates.count_ordered_updates(services, tg_chat_id)
-        return Line(commands=count, round_changes=count)
-    line = Line()
+        return Pending(commands=count, round_changes=count)
+    pending = Pending()
     for update in queued:
         envelope = read_envelope(update)
         if envelope.is_for_intake:
-            line.guesses += 1
+            pending.guesses += 1
         elif not envelope.is_rejected:
-            line.commands += 1
-            line.round_changes += envelope.changes_round
-    return line
+            pending.commands += 1
+            pending.round_changes += envelope.changes_round
+    return pending
 
 
 def select_waiting(
     envelopes: Sequence[Envelope],
     urgent: Collection[Envelope],
-    lines: Mapping[int, Line],
+    pending_by_chat: Mapping[int, Pending],
     candidates: Mapping[Envelope, Candidate],
     capacity: Capacity,
 ) -> set[Envelope]:
     """Return the guesses of a batch that must wait. ``urgent`` are its urgent commands."""
     waiting = set()
     for envelope in envelopes:
-        line = lines.get(envelope.tg_chat_id)
-        if line is None:
+        pending = pending_by_chat.get(envelope.tg_chat_id)
+        if pending is None:
             continue
         if envelope in candidates:
-            is_late = updates.SENT in envelope.content and not envelope.is_press
+            is_late = envelope.metadata.sent_ms is not None and not envelope.is_press
             limit = capacity.waiting_late if is_late else capacity.waiting
-            if _must_wait(candidates[envelope], line, limit):
+            if _must_wait(candidates[envelope], pending, limit):
                 waiting.add(envelope)
-                line.guesses += 1
+                pending.guesses += 1
         elif envelope in urgent or (envelope.is_private and not envelope.is_for_intake):
-            line.commands += 1
+            pending.commands += 1
     return waiting
 
 
-def _must_wait(candidate: Candidate, line: Line, limit: int) -> bool:
-    context, verdict, is_code = candidate
-    length = line.commands + line.guesses
-    if isinstance(verdict, ValidGuess) and verdict.may_decide and length:
-        return True  # however long the line, or a flood would let a copy of the code overtake
+def _must_wait(candidate: Candidate, pending: Pending, limit: int) -> bool:
+    context, check, is_code = candidate
+    length = pending.commands + pending.guesses
+    if isinstance(check, ValidGuess) and check.may_decide and length:
+        return True  # however many are pending, or a flood would let a copy of the code overtake
     if _is_unreachable(context):
-        has_reason = verdict is not None
+        has_reason = check is not None
     else:
-        has_reason = bool(line.commands) and not isinstance(verdict, ValidGuess)
+        has_reason = bool(pending.commands) and not isinstance(check, ValidGuess)
     # A queued command such as /resume may still let a rejected code win.
     return has_reason and (length < limit or is_code())
 

@@ -12,6 +12,7 @@ from bot.telegram.inbound.parsing.envelopes import Envelope, UpdateKind, read_en
 from engine.game.model import Account
 from engine.service.core.context import Services
 from engine.service.core.directory import read_player
+from engine.service.core.update_metadata import UpdateMetadata
 from engine.service.core.updates import group_of_chat, urgent_group_of_chat
 from engine.store.tables import metadata
 from testbed.fake_telegram import Chat, FakeTelegram, User
@@ -43,7 +44,7 @@ async def handle(services: Services, telegram: FakeTelegram) -> AsyncIterator[Ha
 
 
 def receive(services: Services, update: Json) -> Envelope:
-    return read_envelope(update).add_field("received_ms", services.clock.now_ms())
+    return read_envelope(update).add_metadata(UpdateMetadata(services.clock.now_ms()))
 
 
 async def delete(room: Room, user: User, pass_time: PassTime) -> None:

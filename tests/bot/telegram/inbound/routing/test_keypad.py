@@ -7,6 +7,8 @@ from collections.abc import Sequence
 import pytest
 from sqlalchemy import text
 
+from bot.runtime import old_taps
+from bot.settings import load_settings
 from bot.telegram.client.api import Json
 from bot.telegram.inbound.parsing.envelopes import read_envelope
 from bot.telegram.inbound.routing.inbox import Inbox
@@ -16,6 +18,7 @@ from engine.game.messages import RoundOver
 from engine.game.model import Account
 from engine.service.core.chats import close_chat
 from engine.service.core.directory import read_room_at
+from engine.service.core.update_metadata import UpdateMetadata
 from engine.service.operators.actions import set_room_limits
 from engine.service.play import intake
 from testbed.fake_telegram import Chat, User
@@ -140,8 +143,8 @@ async def test_intake_does_not_wait_for_a_stalled_writer_that_has_locked_the_pla
 
 
 async def queue_as_in_0_21(room: Room, presses: Sequence[Json]) -> None:
-    now_ms = room.services.clock.now_ms()
-    jobs = [build_job(read_envelope(press).add_field("received_ms", now_ms)) for press in presses]
+    received = UpdateMetadata(received_ms=room.services.clock.now_ms())
+    jobs = [build_job(read_envelope(press).add_metadata(received)) for press in presses]
     await room.services.updates.enqueue_many(jobs)
 
 
@@ -157,7 +160,7 @@ async def test_new_taps_do_not_overtake_those_that_the_previous_version_has_queu
     (lanes,) = services.updates.queues
     claimed_by_crashed_process = await lanes.claim(1, 600_000)
 
-    await inbox.route_queued_taps()
+    await old_taps.move_to_journal(services.redis, load_settings())
     await inbox.store(later)
     await lanes.release(claimed_by_crashed_process)
     await handle_all(services, inbox)

@@ -9,12 +9,13 @@ import random
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import Final, Protocol, cast
+from typing import Final, cast
 
 from telegram import Bot, ChatFullInfo, ChatMember, InlineKeyboardMarkup
 from telegram.constants import ChatType, ParseMode
 from telegram.error import ChatMigrated, InvalidToken, TelegramError
 
+from bot.cli.doctor.report import Report
 from bot.errors import UnknownTokenError
 from bot.settings import Settings
 from bot.telegram.buttons.keyboards import build_board_keyboard
@@ -58,14 +59,6 @@ _REMEDIES: Final = {
     "message to edit not found": "check whether a moderation bot is deleting its messages",
 }
 """Maps lowercase substrings of Bot API errors to suggested fixes. The first match is used."""
-
-
-class Report(Protocol):
-    """Receives the result of each check."""
-
-    def ok(self, text: str) -> None: ...
-
-    def problem(self, text: str) -> None: ...
 
 
 class _StepFailedError(Exception):
