@@ -21,9 +21,9 @@ class MiniAppClient:
         self._http = http
         self.states: list[dict[str, Any]] = []
 
-    async def open(self) -> None:
+    async def open(self, launch_data: str = "") -> None:
         """Get a token."""
-        self._http.headers["authorization"] = "tma"
+        self._http.headers["authorization"] = f"tma {launch_data}".strip()
         async with self._http.stream("POST", "page/stream") as stream:
             session = json.loads((await anext(stream.aiter_lines())).removeprefix("data:"))
         self._http.headers["authorization"] = f"Bearer {session['token']}"
