@@ -1,0 +1,93 @@
+"""Upgrades a running installation of another checkout, during a flood of guesses and presses.
+
+Run ``CODEMOJEX_BASELINE=CHECKOUT python -m tests.system.upgrade.live``. It stops the old processes,
+migrates and starts the new ones, and fails unless each guess is stored exactly once.
+"""
+
+import asyncio
+import sys
+from collections import Counter
+from itertools import cycle
+
+import sqlalchemy as sa
+
+from benchmarks.crowd import offer
+from benchmarks.players import PRESSES_PER_GUESS, Group
+from benchmarks.processes import PROCESSES, open_installation
+from engine.store.database import Database
+from testbed.fake_telegram import FakeTelegram
+from testbed.installation import Installation, find_baseline_python
+from testbed.waiting import wait_until
+
+SECONDS = 20
+GUESSES_PER_S = 100
+PRESSES_PER_S = 90
+COUNT = sa.text(
+    "SELECT chats.tg_chat_id, count(*) FROM guesses JOIN rounds ON rounds.id = guesses.round_id "
+    "JOIN rooms ON rooms.id = rounds.room_id JOIN chats ON chats.id = rooms.chat_id "
+    "WHERE guesses.is_counted GROUP BY 1"
+)
+
+
+async def start(installation: Installation, telegram: FakeTelegram, names: tuple[str, ...]) -> None:
+    await asyncio.to_thread(installation.configure, telegram.url, telegram.token)
+    for name in names:
+        await installation.start(name)
+
+
+async def upgrade(
+    installation: Installation, telegram: FakeTelegram, names: tuple[str, ...], *, is_killed: bool
+) -> None:
+    await asyncio.sleep(SECONDS / 4)
+    if is_killed:
+        for name in names:
+            installation.kill(name)
+    await asyncio.to_thread(installation.stop)
+    installation.python = sys.executable
+    await start(installation, telegram, names)
+
+
+async def play(installation: Installation, names: tuple[str, ...], *, is_killed: bool) -> str:
+    async with FakeTelegram(is_unlimited=True) as telegram:
+        await start(installation, telegram, names)
+        groups = [Group(telegram, None) for _ in range(31)]
+        for group in groups:
+            await group.open_round()
+        flooded, *tapping = groups
+        flooders = cycle([telegram.user("Flooder") for _ in range(100)])
+        turns = cycle(tapping)
+        await asyncio.gather(
+            offer(lambda: flooded.type_guess(next(flooders)), GUESSES_PER_S, SECONDS),
+            offer(lambda: next(turns).press_button(), PRESSES_PER_S, SECONDS),
+            upgrade(installation, telegram, names, is_killed=is_killed),
+        )
+        tapped = {each.chat.id: len(each.presses) // PRESSES_PER_GUESS for each in tapping}
+        expected = Counter({flooded.chat.id: len(flooded.guesses), **tapped})
+        database = Database(installation.database_url)
+
+        async def count_stored() -> Counter[int]:
+            async with database.reading() as sql:
+                return Counter(dict((await sql.execute(COUNT)).all()))
+
+        async def has_all() -> bool:
+            return await count_stored() >= expected
+
+        await wait_until(has_all, "all guesses are stored", 60_000, poll_ms=500)
+        await asyncio.to_thread(installation.stop)
+        assert await count_stored() == expected
+        await database.close()
+    return f"{len(flooded.guesses):,} typed and {sum(tapped.values())} tapped guesses stored once"
+
+
+def main() -> None:
+    old_python = find_baseline_python() or sys.exit("set CODEMOJEX_BASELINE to the old checkout")
+    for database, names in PROCESSES.items():
+        for is_killed in (False, True):
+            with open_installation(database) as installation:
+                installation.python = old_python
+                result = asyncio.run(play(installation, names, is_killed=is_killed))
+            print(f"{database}, {'killed' if is_killed else 'stopped'}: {result}")
+
+
+if __name__ == "__main__":
+    main()
