@@ -46,13 +46,12 @@ async def test_starting_process_exits_when_its_parent_is_killed(tmp_path: Path) 
     ],
 )
 async def test_process_that_does_not_start_is_reported_in_one_line(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, program: str, start_s: int, problem: str
+    tmp_path: Path, program: str, start_s: int, problem: str
 ) -> None:
-    monkeypatch.setattr("testbed.installation._START_S", start_s)
     installation = Installation(tmp_path)
     installation.program = ["-c", program]
     with pytest.raises(ProgramError, match=problem):
-        await installation.start("bot")
+        await installation.start("bot", start_s)
     installation.kill("bot")
 
 

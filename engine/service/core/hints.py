@@ -9,6 +9,8 @@ from engine.service.core.context import Services
 _INTERVAL_MS: Final = 7 * DAY_MS
 
 
-async def claim_hint(services: Services, key: str) -> bool:
-    """Return True at most once a week for a Redis key."""
-    return bool(await write_even_if_full(services.redis, "SET", key, 1, "NX", "PX", _INTERVAL_MS))
+async def claim_hint(services: Services, key: str, occasion_id: str) -> bool:
+    """Return True for at most one occasion a week per Redis key, also if that one is retried."""
+    options = ("NX", "GET", "PX", _INTERVAL_MS)
+    holder = await write_even_if_full(services.redis, "SET", key, occasion_id, *options)
+    return holder in {None, occasion_id.encode()}

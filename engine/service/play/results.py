@@ -84,7 +84,7 @@ async def end_round(
         channel_post_id=room.channel_post_id,
         pause=None if room.is_private else pause,
         had_board=room.has_board_of(round_.id),
-        suggests_daily=night is None and await _claim_daily_hint(work, room),
+        suggests_daily=night is None and await _claim_daily_hint(work, room, round_),
         night=night,
         costly_misses=round_.costly_misses,
         name=stopper.name if stopper else None,
@@ -112,10 +112,10 @@ async def _update_game_night(
     return messages.NightNews(night.find_next_ms(work.calendar_ms), night.time_zone, was_idle)
 
 
-async def _claim_daily_hint(work: UnitOfWork, room: Room) -> bool:
+async def _claim_daily_hint(work: UnitOfWork, room: Room, round_: Round) -> bool:
     if room.is_private or await daily_store.has_played(work.sql, room.chat_id):
         return False
-    return await claim_hint(work.services, redis_keys.daily_hint(room.tg_chat_id))
+    return await claim_hint(work.services, redis_keys.daily_hint(room.tg_chat_id), round_.id)
 
 
 async def _list_leader_and_winner(

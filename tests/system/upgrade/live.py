@@ -86,7 +86,7 @@ def main() -> None:
             with open_installation(database) as installation:
                 installation.python = old_python
                 result = asyncio.run(play(installation, names, is_killed=is_killed))
-            print(f"{database}, {'killed' if is_killed else 'stopped'}: {result}")
+            sys.stdout.write(f"{database}, {'killed' if is_killed else 'stopped'}: {result}\n")
 
 
 if __name__ == "__main__":
