@@ -195,18 +195,26 @@ def _is_bytes(value: object) -> bool:
 
 
 def _are_arguments_of(verb: str, values: Sequence[Any]) -> bool:
-    if not values or not all(map(_is_bytes, values)):
-        return False
     has_pairs = len(values) % 2 == 0
     match verb:
         case "SET":
-            return len(values) == 1
+            return len(values) == 1 and _are_bytes(values)
         case "HSET":
-            return has_pairs
+            return has_pairs and _are_bytes(values)
         case "ZADD":
-            return has_pairs and all(map(_SCORE.fullmatch, values[::2]))
+            scores, members = values[::2], values[1::2]
+            return has_pairs and all(map(_is_score, scores)) and _are_bytes(members)
         case _:
-            return verb in {"RPUSH", "SADD"}
+            return verb in {"RPUSH", "SADD"} and _are_bytes(values)
+
+
+def _are_bytes(values: Sequence[Any]) -> bool:
+    return bool(values) and all(map(_is_bytes, values))
+
+
+def _is_score(value: object) -> bool:
+    """Check the text that ``load_keys`` sends. Versions up to 0.22.0 wrote scores as numbers."""
+    return bool(_SCORE.fullmatch(str(value)))
 
 
 async def load_keys(redis: RedisClient, lines: Iterable[str]) -> None:

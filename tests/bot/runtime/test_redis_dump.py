@@ -76,6 +76,10 @@ async def test_keys_are_saved_in_the_order_in_which_work_moves(
         '["HSET", "codemojex:b", "field"]',
         '["HSET", "codemojex:a", "field", "value"]',
         '["ZADD", "codemojex:b", "nan", "member"]',
+        '["ZADD", "codemojex:b", NaN, "member"]',
+        '["ZADD", "codemojex:b", true, "member"]',
+        '["ZADD", "codemojex:b", 1.0, 2.0]',
+        '["ZADD", "codemojex:b"]',
         '["RPUSH", "codemojex:b", ["nested"]]',
         '["PEXPIREAT", "codemojex:a", "soon"]',
     ],
@@ -83,6 +87,14 @@ async def test_keys_are_saved_in_the_order_in_which_work_moves(
 def test_foreign_or_malformed_command_is_rejected(line: str) -> None:
     with pytest.raises(ValueError, match="line 2 "):
         redis_dump.check_commands(['["SET", "codemojex:a", "value"]', line])
+
+
+@pytest.mark.parametrize("score", [0.0, -7.5, 1_799_498_891_978_059.0, 1e22, 1e-7, float("inf")])
+async def test_score_is_restored_from_a_json_number(redis: Redis, score: float) -> None:
+    lines = [json.dumps(["ZADD", "codemojex:a", score, "member"])]
+    assert redis_dump.check_commands(lines).commands == 1
+    await redis_dump.load_keys(redis, lines)
+    assert await redis.zscore("codemojex:a", "member") == score
 
 
 class _MovingDump(io.StringIO):
