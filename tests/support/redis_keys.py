@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from bot.runtime.redis_dump import dump_key, load_reader
+from bot.backup.redis_dump import dump_key, load_reader
 from engine.lanes import connect
 
 

@@ -12,7 +12,7 @@ from pydantic import SecretStr
 from redis.asyncio import Redis
 from sqlalchemy import select
 
-from bot.runtime import redis_dump
+from bot.backup import redis_dump
 from bot.telegram.client.api import Json, open_bot
 from bot.telegram.inbound.parsing.envelopes import Envelope
 from bot.telegram.inbound.parsing.sanitizer import sanitize_update

@@ -17,13 +17,13 @@ from alembic.command import upgrade
 from pydantic import SecretStr
 from redis.asyncio import Redis
 
-from bot.cli.backup_reader import open_backup
-from bot.cli.restore import _copy
+from bot.backup import redis_dump
+from bot.backup.reader import open_backup
+from bot.backup.redis_dump import load_keys
+from bot.backup.restore import _copy
 from bot.errors import ProgramError
 from bot.process import serve_telegram
-from bot.runtime import redis_dump
 from bot.runtime.installation import read_installation
-from bot.runtime.redis_dump import load_keys
 from bot.runtime.startup import connect_database, open_services
 from bot.runtime.valkey import EmbeddedValkey
 from bot.runtime.valkey_files import FOLDER

@@ -138,7 +138,7 @@ async def _write_keys(redis: RedisClient, keys: Iterable[str], lines: IO[str]) -
 
 async def load_reader(redis: RedisClient) -> AsyncScript:
     """Load the script that `dump_key` needs."""
-    source = read_script("bot.runtime", "read_key")
+    source = read_script("bot.backup", "read_key")
     await redis.script_load(source)
     return redis.register_script(source)
 

@@ -1,4 +1,4 @@
-"""Reads and verifies a backup of any version. See ``archive.py`` for the format."""
+"""Reads and verifies a backup of any version. See ``formats.py``."""
 
 import asyncio
 import csv
@@ -19,11 +19,12 @@ import asyncpg
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import AsyncConnection
 
-from bot.cli import archive
-from bot.cli.progress import read_with_progress
-from bot.cli.scratch import make_scratch_folder
+from bot.backup import formats, load, redis_dump
+from bot.backup.export import describe_tables
+from bot.backup.progress import read_with_progress
+from bot.backup.scratch import make_scratch_folder
 from bot.errors import ExitCode, ProgramError
-from bot.runtime import redis_dump, valkey
+from bot.runtime import valkey
 from bot.runtime.startup import SQLITE_FILE
 from bot.settings import Settings
 from engine.lanes.clients import connect
@@ -32,13 +33,9 @@ from engine.store.database import Database
 from engine.store.errors import find_database_error
 from engine.store.sqlite import find_corruption
 from engine.store.urls import build_sqlite_url
-from migrations import load
-from migrations.export import describe_tables
 from migrations.run import apply_migrations, check_revision, open_transaction, read_revision
 from migrations.schema import find_newest_revision
 
-_SNAPSHOT: Final = "valkey.rdb"
-"""Backups of versions 0.2 to 0.5 hold this file instead of the manifest and the key dump."""
 _FILE_ERRORS: Final = (
     BadZipFile,
     EOFError,
@@ -65,7 +62,7 @@ class Backup:
         self._file = file
         self._stack = stack
         self._zip = stack.enter_context(ZipFile(stack.enter_context(read_with_progress(file))))
-        self._has_snapshot = _SNAPSHOT in self._zip.namelist()
+        self._has_snapshot = formats.SNAPSHOT in self._zip.namelist()
         self.manifest: Final = self._read_manifest()
         self.checksum: Final = "-".join(str(member.CRC) for member in self._zip.infolist())
 
@@ -73,23 +70,23 @@ class Backup:
     def _folder(self) -> Path:
         return self._stack.enter_context(make_scratch_folder(self._settings))
 
-    def _read_manifest(self) -> archive.Manifest:
+    def _read_manifest(self) -> formats.Manifest:
         if self._has_snapshot:  # only a running bot could write this format
-            return archive.Manifest(version="0.5 or older", was_running=True)
-        text = self._zip.read(archive.MANIFEST)
-        written_by = archive.Versioned.model_validate_json(text).version
+            return formats.Manifest(version="0.5 or older", was_running=True)
+        text = self._zip.read(formats.MANIFEST)
+        written_by = formats.Versioned.model_validate_json(text).version
         if _parse_version(written_by) > _parse_version(version("codemojex")):
             raise ProgramError(
                 f"{self._file} was created by Codemojex {written_by}, which is newer than this "
                 f"version ({version('codemojex')}); upgrade first"
             )
-        return archive.Manifest.model_validate_json(text)
+        return formats.Manifest.model_validate_json(text)
 
     def open_keys(self) -> IO[str]:
         """Open the Redis key dump. Call ``check_keys`` first."""
         if self._has_snapshot:
-            return (self._folder / archive.KEYS).open()
-        return io.TextIOWrapper(self._zip.open(archive.KEYS), "ascii")
+            return (self._folder / formats.KEYS).open()
+        return io.TextIOWrapper(self._zip.open(formats.KEYS), "ascii")
 
     def check_keys(self) -> redis_dump.Contents:
         """Verify the Redis key dump, and describe it. This runs its own event loop."""
@@ -98,7 +95,7 @@ class Backup:
         with self.open_keys() as lines:
             contents = redis_dump.check_commands(lines)
         if (expected := self.manifest.redis_commands) is not None:
-            check_counts({archive.KEYS: expected}, {archive.KEYS: contents.commands})
+            check_counts({formats.KEYS: expected}, {formats.KEYS: contents.commands})
         return contents
 
     def _convert_snapshot(self) -> None:
@@ -106,12 +103,16 @@ class Backup:
 
         async def save_keys(redis_url: str) -> None:
             async with connect(redis_url) as redis:
-                with (folder / archive.KEYS).open("w") as lines:
+                with (folder / formats.KEYS).open("w") as lines:
                     await redis_dump.save_keys(redis, lines)
 
         # Load it as an RDB file, because Valkey would run any commands in an append-only file.
-        options = {"appendonly": "no", "dbfilename": _SNAPSHOT, "sanitize-dump-payload": "yes"}
-        self._zip.extract(_SNAPSHOT, folder)
+        options = {
+            "appendonly": "no",
+            "dbfilename": formats.SNAPSHOT,
+            "sanitize-dump-payload": "yes",
+        }
+        self._zip.extract(formats.SNAPSHOT, folder)
         binary = self._settings.valkey_server or valkey.provide_server()
         try:
             with valkey.EmbeddedValkey(folder, binary=binary, options=options) as server:
@@ -164,7 +165,7 @@ class Backup:
         if {name: sorted(each.columns) for name, each in saved.items()} != expected:
             raise ValueError(f"its tables are not those of schema revision {revision}")
         return {
-            name: load.Rows(table.columns, partial(self._zip.open, archive.name_member(name)))
+            name: load.Rows(table.columns, partial(self._zip.open, formats.name_member(name)))
             for name, table in saved.items()
         }
 

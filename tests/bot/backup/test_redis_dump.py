@@ -8,8 +8,8 @@ from typing import Final
 import pytest
 from redis.asyncio import Redis
 
+from bot.backup import redis_dump
 from bot.errors import ProgramError
-from bot.runtime import redis_dump
 from engine import redis_keys
 from engine.lanes import connect
 from testbed.servers.cluster import Cluster

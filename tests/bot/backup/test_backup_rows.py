@@ -9,8 +9,8 @@ import sqlalchemy as sa
 from redis.asyncio import Redis
 from sqlalchemy.dialects import postgresql, sqlite
 
-from bot.cli import archive
-from bot.cli.backup_reader import open_backup
+from bot.backup import writer
+from bot.backup.reader import open_backup
 from bot.runtime.startup import connect_database
 from bot.settings import load_settings
 from engine.store.database import Database
@@ -76,7 +76,7 @@ async def test_random_rows_are_restored_unchanged(
         await fill_at_random(source, Random(seed))
         rows = await read_rows(source)
         with (tmp_path / "game.zip").open("wb") as output:
-            await archive.write(output, redis, source, was_running=False)
+            await writer.write(output, redis, source, was_running=False)
     assert all(rows.values())
 
     with open_backup(load_settings(tmp_path / "data"), tmp_path / "game.zip") as backup:

@@ -13,12 +13,11 @@ import pytest
 from alembic import command
 from sqlalchemy import select
 
-from bot.cli import archive
-from bot.cli.scratch import create_whole
-from bot.monitoring.backups import describe_last_backup
-from bot.runtime import redis_dump
+from bot.backup import redis_dump, writer
+from bot.backup.last_backup import describe_last_backup
+from bot.backup.redis_dump import save_keys
+from bot.backup.scratch import create_whole
 from bot.runtime.installation import read_installation
-from bot.runtime.redis_dump import save_keys
 from bot.runtime.valkey import EmbeddedValkey
 from engine.game.model import Account
 from engine.service.core.context import Services
@@ -185,7 +184,7 @@ async def test_player_who_is_deleted_between_the_two_copies_stays_deleted(
         await room.post("/newgame")
         await room.post(await room.wrong(), MIRA)
         with create_whole(tmp_path / "game.zip") as output:
-            await archive.write(output, services.redis, services.database, was_running=True)
+            await writer.write(output, services.redis, services.database, was_running=True)
     shutil.rmtree(tmp_path / HOME)
     assert (await run(program_server, tmp_path, {}, "restore", "game.zip")).error == ""
     async with open_home(tmp_path / HOME) as services:

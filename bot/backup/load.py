@@ -19,11 +19,11 @@ from typing import IO, Final, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection
 
+from bot.backup import export
 from engine.store.database import Database
 from engine.store.postgres import get_driver_connection
 from engine.store.tables import metadata
 from engine.store.urls import build_sqlite_url
-from migrations import export
 from migrations.run import apply_migrations, open_transaction
 
 _CHUNK_BYTES: Final = 2**18

@@ -18,7 +18,7 @@ from typing import Final, NoReturn
 
 import pytest
 
-from bot.cli.scratch import create_whole
+from bot.backup.scratch import create_whole
 from bot.errors import ProgramError
 from testbed.room import Room
 from testbed.waiting import wait_until
