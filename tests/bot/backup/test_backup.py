@@ -10,30 +10,26 @@ from typing import Any, Final
 from zipfile import ZIP_DEFLATED, ZipFile
 
 import pytest
-from alembic import command
 from sqlalchemy import select
 
 from bot.backup import redis_dump, writer
 from bot.backup.last_backup import describe_last_backup
 from bot.backup.redis_dump import save_keys
 from bot.backup.scratch import create_whole
-from bot.runtime.installation import read_installation
 from bot.runtime.valkey import EmbeddedValkey
 from engine.game.model import Account
 from engine.service.core.context import Services
 from engine.service.core.requests import Outcome
 from engine.service.operators.blocks import read_blocked_groups
 from engine.service.workers.scoring import score_guesses
-from engine.store.database import Database
-from engine.store.installation import Installation
 from engine.store.tables import guesses, players
-from migrations.run import _config, open_transaction
 from testbed.room import BEN, MIRA, Room, score_all, unsent
 from tests.bot.cli.program import run
 from tests.bot.running import HOME, open_home
 from tests.engine.service.deleting import finish_deletions, press_delete
 from tests.support.corruption import zero_page
 from tests.support.services import claim, queue_updates
+from tests.system.upgrade.record_backup import BACKUPS
 
 Change = Callable[[bytes], bytes]
 
@@ -46,6 +42,13 @@ async def guess(room: Room, first: int, count: int) -> None:
     for number in range(first, first + count):
         text = await room.wrong(number)
         assert await room.post(text, PLAYERS[number % 8], message_id=number) is Outcome.ACCEPTED
+
+
+def repack(source: Path, target: Path, member: str, change: Change) -> None:
+    with ZipFile(source) as intact, ZipFile(target, "w") as changed:
+        for name in intact.namelist():
+            content = intact.read(name)
+            changed.writestr(name, change(content) if name == member else content)
 
 
 async def score_two(services: Services) -> None:
@@ -111,31 +114,12 @@ async def test_backup_of_version_0_2_is_restored_with_its_queued_guesses(
 
 @pytest.mark.parametrize("snapshot", [b"REDIS", b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\nb\r\n"])
 async def test_backup_whose_snapshot_is_truncated_or_holds_commands_is_rejected(
-    program_server: Popen[str], migrated_sqlite: str, tmp_path: Path, snapshot: bytes
+    program_server: Popen[str], tmp_path: Path, snapshot: bytes
 ) -> None:
-    with ZipFile(tmp_path / "game.zip", "w") as zip_file:
-        zip_file.writestr("valkey.rdb", snapshot)
-        zip_file.write(migrated_sqlite, "codemojex.sqlite")
+    repack(BACKUPS / "0.5.0.zip", tmp_path / "game.zip", "valkey.rdb", lambda _: snapshot)
     done = await run(program_server, tmp_path, {}, "restore", "game.zip")
     assert "cannot load the snapshot in game.zip" in done.error
     assert not (tmp_path / HOME).exists()
-
-
-async def test_backup_of_version_0_12_is_restored_and_migrated(
-    program_server: Popen[str], tmp_path: Path
-) -> None:
-    database = Database(f"sqlite:///{tmp_path}/old.sqlite")
-    async with open_transaction(database) as old:
-        await old.run_sync(lambda sql: command.upgrade(_config(sql), "0012"))
-        await old.exec_driver_sql("INSERT INTO installation VALUES (true, 'ours', 4242)")
-    await database.close()
-    with ZipFile(tmp_path / "game.zip", "w") as zip_file:
-        zip_file.writestr("manifest.json", '{"version": "0.12.0", "was_running": false, "jobs": 0}')
-        zip_file.writestr("redis.jsonl", "")
-        zip_file.write(tmp_path / "old.sqlite", "codemojex.sqlite")
-    assert (await run(program_server, tmp_path, {}, "restore", "game.zip")).error == ""
-    async with open_home(tmp_path / HOME) as services:
-        assert await read_installation(services.database) == Installation("ours", 4242)
 
 
 async def test_running_bots_rounds_end_silently_and_a_stopped_bots_go_on(
@@ -255,10 +239,7 @@ async def test_repacked_backup_is_rejected_before_anything_changes(
         await Room(services).post("/newgame")
         await run(program_server, tmp_path, {}, "backup", "game.zip")
     shutil.rmtree(tmp_path / HOME)
-    with ZipFile(tmp_path / "game.zip") as intact, ZipFile(tmp_path / "bad.zip", "w") as bad:
-        for name in intact.namelist():
-            content = intact.read(name)
-            bad.writestr(name, change(content) if name == member else content)
+    repack(tmp_path / "game.zip", tmp_path / "bad.zip", member, change)
     for options in (["--check"], []):
         done = await run(program_server, tmp_path, {}, "restore", *options, "bad.zip")
         assert reason in done.error
@@ -268,10 +249,7 @@ async def test_repacked_backup_is_rejected_before_anything_changes(
 async def test_old_backup_with_an_empty_database_is_rejected(
     program_server: Popen[str], tmp_path: Path
 ) -> None:
-    with ZipFile(tmp_path / "game.zip", "w") as zip_file:
-        zip_file.writestr("manifest.json", '{"version": "0.23.0", "was_running": false}')
-        zip_file.writestr("redis.jsonl", "")
-        zip_file.writestr("codemojex.sqlite", "")
+    repack(BACKUPS / "0.23.0.zip", tmp_path / "game.zip", "codemojex.sqlite", lambda _: b"")
     done = await run(program_server, tmp_path, {}, "restore", "--check", "game.zip")
     assert "its database is empty" in done.error
 
@@ -296,10 +274,8 @@ async def test_corrupt_database_is_neither_backed_up_nor_restored(
         done = await run(program_server, tmp_path, {}, "backup", "game.zip")
     assert "backup failed" in done.error
     assert not (tmp_path / "game.zip").exists()
-    with ZipFile(tmp_path / "game.zip", "w") as zip_file:
-        zip_file.writestr("manifest.json", '{"version": "0.13.0", "was_running": false, "jobs": 0}')
-        zip_file.writestr("redis.jsonl", "")
-        zip_file.write(database, database.name)
+    corrupt = database.read_bytes()
+    repack(BACKUPS / "0.23.0.zip", tmp_path / "game.zip", database.name, lambda _: corrupt)
     shutil.rmtree(tmp_path / HOME)
     done = await run(program_server, tmp_path, {}, "restore", "game.zip")
     assert "the database in game.zip is damaged" in done.error
