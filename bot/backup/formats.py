@@ -7,9 +7,12 @@
 """
 
 from datetime import datetime
+from importlib import import_module
 from typing import Final
 
 from pydantic import BaseModel, ConfigDict
+
+from bot.errors import ProgramError
 
 MANIFEST: Final = "manifest.json"
 KEYS: Final = "redis.jsonl"
@@ -51,3 +54,15 @@ class Manifest(Versioned):
 def name_member(table_name: str) -> str:
     """Return the name of a table's file in the archive."""
     return f"tables/{table_name}.csv"
+
+
+def require_zstandard() -> None:
+    """Raise ``ProgramError`` if this Python was built without Zstandard, which is optional."""
+    try:
+        import_module("compression.zstd")
+    except ImportError:
+        raise ProgramError(
+            "this Python lacks the module compression.zstd, which `backup` and `restore` need; "
+            "install Python as in docs/compatibility.md, or rebuild it with the headers of libzstd "
+            "(libzstd-dev), and then reinstall Codemojex"
+        ) from None

@@ -7,13 +7,13 @@ import re
 import sqlite3
 import zlib
 from collections.abc import Iterator, Mapping
-from compression.zstd import ZstdError
 from contextlib import ExitStack, contextmanager
 from functools import cached_property, partial
 from importlib.metadata import version
 from pathlib import Path
 from typing import IO, Final
 from zipfile import BadZipFile, ZipFile
+lazy from compression.zstd import ZstdError  # see require_zstandard
 
 import asyncpg
 from sqlalchemy.exc import DBAPIError
@@ -42,7 +42,6 @@ _FILE_ERRORS: Final = (
     KeyError,
     RuntimeError,
     ValueError,
-    ZstdError,
     csv.Error,
     sqlite3.Error,
     zlib.error,
@@ -190,12 +189,14 @@ def open_backup(settings: Settings, file: Path) -> Iterator[Backup]:
     """Open a backup, and explain the errors that its content causes within the block.
 
     Raises:
-        ProgramError: If the file is corrupt or from a newer version, or if the disk is full.
+        ProgramError: If the file is corrupt or from a newer version, if the disk is full, or if
+            Python lacks Zstandard.
     """
+    formats.require_zstandard()
     try:
         with ExitStack() as stack:
             yield Backup(settings, file, stack)
-    except _FILE_ERRORS as error:
+    except (*_FILE_ERRORS, ZstdError) as error:
         raise _explain(file, str(error)) from None
     except (*_ROW_ERRORS, DBAPIError) as error:
         cause = find_database_error(error)

@@ -8,6 +8,7 @@ from typing import Annotated
 
 import typer
 
+from bot.backup.formats import require_zstandard
 from bot.cli.doctor.account import check_telegram
 from bot.cli.doctor.chat import check_chat
 from bot.cli.doctor.host import (
@@ -71,6 +72,8 @@ def doctor(
 
 def _check_installation(report: Report) -> None:
     report.ok(f"Codemojex {version('codemojex')}, Python {platform.python_version()}")
+    with report.catch_problem():
+        require_zstandard()
     settings = load_settings()
     check_permissions(report, settings)
     try:

@@ -8,6 +8,7 @@ import shutil
 import signal
 import sqlite3
 import stat
+import subprocess
 import sys
 from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import AsyncIterator
@@ -24,6 +25,7 @@ from testbed.room import Room
 from testbed.waiting import wait_until
 from tests.bot.cli.program import run
 from tests.bot.running import HOME, open_home
+from tests.system.upgrade.record_backup import BACKUPS
 
 ROW_COUNT: Final = 300_000
 FILL: Final = f"""
@@ -31,6 +33,7 @@ WITH RECURSIVE numbers(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE
 INSERT INTO commands SELECT hex(randomblob(16)), n FROM numbers
 """  # noqa: S608 - a constant
 DATABASE: Final = HOME / "codemojex.sqlite"
+WITHOUT_ZSTANDARD: Final = "import sys; sys.modules['_zstd'] = None; import bot.cli.__main__"
 
 
 @pytest.fixture
@@ -172,3 +175,20 @@ def test_second_backup_neither_deletes_nor_overwrites_the_first(tmp_path: Path) 
         write_both()
     assert (tmp_path / "game.zip").read_bytes() == b"quick"
     assert list_leftovers(tmp_path) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["backup new.zip", f"restore {BACKUPS}/0.24.0.zip", "doctor"])
+def test_python_without_zstandard_is_named(tmp_path: Path, command: str) -> None:
+    done = subprocess.run(
+        [sys.executable, "-c", WITHOUT_ZSTANDARD, *command.split(maxsplit=1)],
+        cwd=tmp_path,
+        env={},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 1
+    assert "lacks the module compression.zstd" in done.stdout + done.stderr
+    assert "Traceback" not in done.stderr
+    assert list(tmp_path.iterdir()) == []
