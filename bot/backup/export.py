@@ -20,7 +20,7 @@ from engine.store import tables
 from engine.store.database import Database
 from engine.store.sqlite import CorruptFileError
 from migrations.schema import REVISION, WrongSchemaError, find_newest_revision
-lazy from engine.store.postgres import Connector, get_driver_connection
+lazy from engine.store.postgres import Connector, get_driver_connection, lift_transaction_timeout
 lazy from migrations.run import check_revision, reflect_tables  # Alembic is slow to import
 
 type Write = Callable[[bytes], object]
@@ -109,6 +109,7 @@ async def open_snapshot(source: Database) -> AsyncIterator[Snapshot]:
 async def _begin_on_postgres(
     source: Database, sql: AsyncConnection, watchdog: asyncio.Timeout
 ) -> PostgresSnapshot:
+    await lift_transaction_timeout(sql)
     for setting in _SETTINGS:
         await sql.exec_driver_sql(f"SET LOCAL {setting}")
     revision = None

@@ -1,5 +1,6 @@
 """Random rows come out of a backup as they went in, in each direction between the databases."""
 
+import asyncio
 from pathlib import Path
 from random import Random
 from typing import Any, Final
@@ -10,6 +11,7 @@ from redis.asyncio import Redis
 from sqlalchemy.dialects import postgresql, sqlite
 
 from bot.backup import writer
+from bot.backup.export import open_snapshot
 from bot.backup.reader import open_backup
 from bot.runtime.startup import connect_database
 from bot.settings import load_settings
@@ -88,3 +90,18 @@ async def test_random_rows_are_restored_unchanged(
                 await apply_migrations(copy, sql)
                 await backup.fill_postgres(sql, keys)
             assert await read_rows(copy) == rows
+
+
+@pytest.mark.slow
+async def test_migration_restore_and_backup_outlast_the_servers_transaction_timeout(
+    postgres: PostgresServer,
+) -> None:
+    name = postgres.create_database()
+    postgres.execute(f"ALTER DATABASE {name} SET transaction_timeout = '1s'")
+    async with connect_database(postgres.url(name)) as database:
+        async with open_transaction(database) as sql:  # a restore uses it too
+            await sql.exec_driver_sql("SELECT pg_sleep(1.2)")
+            await apply_migrations(database, sql)
+        async with open_snapshot(database) as snapshot:
+            await asyncio.sleep(1.2)  # a slow destination
+            assert await snapshot.export(installation, print) == 0
