@@ -112,7 +112,7 @@ class Backup:
             "sanitize-dump-payload": "yes",
         }
         self._zip.extract(formats.SNAPSHOT, folder)
-        binary = self._settings.valkey_server or valkey.provide_server()
+        binary = self._settings.find_valkey_server() or valkey.provide_server()
         try:
             with valkey.EmbeddedValkey(folder, binary=binary, options=options) as server:
                 asyncio.run(save_keys(server.url))

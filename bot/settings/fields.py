@@ -2,8 +2,6 @@
 
 import os
 import re
-import shutil
-from pathlib import Path
 from typing import Annotated, Any, Final
 from urllib.parse import urlsplit
 
@@ -127,13 +125,6 @@ def _check_whole_number(number: object) -> object:
     return number
 
 
-def _find_program(name: str) -> Path:
-    path = shutil.which(name)
-    if path is None:
-        raise ValueError("specify an executable on PATH, such as valkey-server, or a full path")
-    return Path(path).absolute()
-
-
 ANY_CASE: Final = BeforeValidator(str.lower)
 WholeNumber = Annotated[int, BeforeValidator(_check_whole_number)]
 Token = Annotated[SecretStr, AfterValidator(_check_token)]
@@ -143,4 +134,3 @@ Url = Annotated[str, AfterValidator(_check_url)]
 PublicUrl = Annotated[str, AfterValidator(_check_public_url)]
 ListenAddress = Annotated[str, AfterValidator(_check_listen)]
 PrivateChatId = Annotated[int, BeforeValidator(_check_private_chat)]
-Program = Annotated[Path, BeforeValidator(_find_program)]

@@ -1,6 +1,7 @@
 """The settings, their defaults, and the values that are derived from them."""
 
 import hashlib
+import shutil
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal, Self
 from urllib.parse import unquote, urlsplit
@@ -9,12 +10,12 @@ from pydantic import Field
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
 from bot.errors import ExitCode, ProgramError
+from bot.settings.env_file import locate_variable
 from bot.settings.fields import (
     ANY_CASE,
     DatabaseUrl,
     ListenAddress,
     PrivateChatId,
-    Program,
     PublicUrl,
     RedisUrl,
     Token,
@@ -46,7 +47,7 @@ class Settings(BaseSettings):
     redis_url: RedisUrl | None = Field(None, validation_alias="REDIS_URL")
     database_url: DatabaseUrl | None = Field(None, validation_alias="DATABASE_URL")
     data_dir: Path = Path(".data")
-    valkey_server: Program | None = None
+    valkey_server: str | None = None
     public_url: PublicUrl | None = None
     update_mode: Annotated[Literal["polling", "webhook"], ANY_CASE] = "polling"
     port: WholeNumber | None = Field(None, ge=0, le=65_535, validation_alias="PORT")
@@ -103,6 +104,25 @@ class Settings(BaseSettings):
             "as an absolute path"
         )
         reject_if_ephemeral(self.data_dir, fix)
+
+    def find_valkey_server(self) -> Path | None:
+        """Return the executable in CODEMOJEX_VALKEY_SERVER, or None if that is not set.
+
+        Look for it only to start it, because a command that cron runs has a shorter PATH.
+
+        Raises:
+            ProgramError: If there is no such executable.
+        """
+        if self.valkey_server is None:
+            return None
+        path = shutil.which(self.valkey_server)
+        if path is None:
+            raise ProgramError(
+                f"{locate_variable('CODEMOJEX_VALKEY_SERVER')} is invalid: specify an executable "
+                "on PATH, such as valkey-server, or a full path",
+                ExitCode.USAGE,
+            )
+        return Path(path).absolute()
 
     @property
     def token(self) -> str:

@@ -12,6 +12,7 @@ from urllib.parse import parse_qsl
 from rich import filesize
 
 from bot.cli.doctor.report import Report
+from bot.errors import ProgramError
 from bot.monitoring import public_url
 from bot.runtime import startup
 from bot.settings import Settings
@@ -66,7 +67,17 @@ async def check_host(report: Report, settings: Settings) -> None:
         report.ok(f"the update mode is {settings.update_mode}")
         if settings.public_url:
             await check_public_url(report, f"{settings.public_url}/")
+    _check_valkey_server(report, settings)
     _check_disks(report, settings)
+
+
+def _check_valkey_server(report: Report, settings: Settings) -> None:
+    """Only warn, because a running bot may have found the program on its own PATH."""
+    if settings.redis_url is None:
+        try:
+            settings.find_valkey_server()
+        except ProgramError as error:
+            report.warn(str(error))
 
 
 def _check_variables(report: Report) -> None:

@@ -209,6 +209,16 @@ async def test_check_verifies_a_backup_while_the_bot_runs(
     assert re.fullmatch(line, intact.out)
 
 
+async def test_backup_of_a_running_bot_needs_no_server_on_the_path(
+    program_server: Popen[str], tmp_path: Path
+) -> None:
+    cron = {"CODEMOJEX_VALKEY_SERVER": "valkey-server", "PATH": str(tmp_path)}
+    async with open_home(tmp_path / HOME):
+        assert (await run(program_server, tmp_path, cron, "backup", "running.zip")).code == 0
+    done = await run(program_server, tmp_path, cron, "backup", "stopped.zip")
+    assert "CODEMOJEX_VALKEY_SERVER is invalid" in done.error
+
+
 async def test_backup_is_not_written_to_the_working_directory_of_a_container(
     program_server: Popen[str], tmp_path: Path
 ) -> None:
