@@ -49,25 +49,22 @@ async def _check_persistence(
     if startup.may_lose_guesses(server):
         report_risk(f"{name} may lose guesses; {startup.PERSISTENCE_FIX}")
         return
+    policy = await startup.read_sync_policy(primary)
+    if policy is None:
+        report_risk(
+            f"can't verify that {name} syncs every write to disk; {startup.HIDDEN_POLICY_FIX}"
+        )
+    elif policy != "always":
+        report_risk(
+            f"{name} can lose guesses in a crash; set `appendfsync always` in its configuration"
+        )
     if "aof_enabled" not in server or "maxmemory_policy" not in server:
         report.warn(
             f"can't verify the persistence and eviction settings of {name}; look them up in your "
             f"provider's console. If they are unsafe, {startup.PERSISTENCE_FIX}"
         )
-        return
-    policy = await startup.read_sync_policy(primary)
-    if policy is None:
-        report.warn(
-            f"can't verify that {name} syncs every write to disk; run `CONFIG GET appendfsync` as "
-            "an admin user or look in your provider's console, and check that it is `always`"
-        )
     elif policy == "always":
         report.ok(f"{name} persists queued guesses to disk")
-    else:
-        report_risk(
-            f"{name} can lose guesses in a power failure; set `appendfsync always` in its "
-            "configuration"
-        )
 
 
 async def _check_rewrite(report: Report, redis: RedisClient, primary: Server, name: str) -> None:

@@ -6,12 +6,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from pydantic import SecretStr
 from redis.asyncio import Redis
 
 from bot.cli.doctor.primaries import check_primaries
 from bot.cli.doctor.report import Report
 from bot.errors import ProgramError
-from bot.runtime.startup import check_replicas, open_redis, open_services
+from bot.runtime.startup import check_persistence, check_replicas, open_redis, open_services
 from bot.runtime.valkey import EmbeddedValkey
 from bot.settings import load_settings
 from engine import redis_keys
@@ -26,7 +27,7 @@ pytestmark = pytest.mark.slow
 
 
 AddUser = Callable[[str], Awaitable[str]]
-RULES = "+@all -@dangerous +info +bgrewriteaof ~* &*"
+RULES = "+@all -@dangerous +info +config|get +bgrewriteaof ~* &*"
 
 
 @pytest.fixture
@@ -148,11 +149,33 @@ async def test_limits_are_restored_periodically_if_server_info_is_empty(
     assert "warning  can't verify the number of Redis replicas" in printed
 
 
-async def test_doctor_warns_if_the_acl_hides_the_fsync_setting(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+@pytest.mark.parametrize(
+    ("rules", "policy", "advice"),
+    [
+        (RULES, "always", None),
+        (RULES, "everysec", "appendfsync always"),
+        (f"{RULES} -config", "everysec", "`+config|get`"),
+        (f"{RULES} -config", "always", "`+config|get`"),
+    ],
+)
+async def test_startup_and_doctor_accept_only_a_sync_policy_that_is_shown_to_be_safe(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], rules: str, policy: str, advice: str | None
 ) -> None:
-    with EmbeddedValkey(tmp_path, options={"appendfsync": "everysec"}) as server:
+    with EmbeddedValkey(tmp_path, options={"appendfsync": policy}) as server:
+        settings = load_settings().model_copy(update={"redis_url": SecretStr(server.url)})
         async with open_redis(server.url) as redis:
-            await redis.acl_setuser("default", enabled=True, nopass=True, commands=["-config"])
-            await check_primaries(Report(), load_settings(), redis)
-    assert re.search("warning .* `CONFIG GET appendfsync`", capsys.readouterr().out)
+            await redis.execute_command("ACL SETUSER default", *rules.split())
+            report = Report()
+            await check_primaries(report, settings, redis)
+        assert report.has_problems == (advice is not None)
+        if advice is not None:
+            assert advice in capsys.readouterr().out
+            with pytest.raises(ProgramError, match=f"{re.escape(advice)}.*MAY_LOSE_GUESSES=true"):
+                await check_persistence(settings)
+            settings = settings.model_copy(update={"redis_may_lose_guesses": True})
+        await check_persistence(settings)
+
+
+def test_documented_acl_is_the_tested_one() -> None:
+    guide = (Path(__file__).parents[3] / "docs/hosting.md").read_text()
+    assert RULES in guide.replace("\\|", "|")
