@@ -7,6 +7,7 @@ from asyncio.subprocess import Process
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
+from subprocess import Popen
 
 import pytest
 
@@ -14,6 +15,7 @@ from bot.runtime.valkey import find_running_valkey
 from testbed.fake_telegram import FakeTelegram
 from testbed.rounds import list_keys
 from testbed.waiting import wait_until
+from tests.bot.cli.program import run
 from tests.bot.running import HOME
 
 pytestmark = pytest.mark.slow
@@ -51,6 +53,23 @@ async def test_startup_announces_slow_steps_migrates_once_and_keeps_its_files_pr
         assert output.startswith("Connecting to Redis and checking the database")
         assert ("Creating or upgrading the database" in output) == is_first_start
         assert "Connecting to Telegram" in output
+
+
+async def test_same_token_is_refused_in_another_directory(
+    program_server: Popen[str], telegram: FakeTelegram, tmp_path: Path
+) -> None:
+    first, second = tmp_path / "first", tmp_path / "second"
+    for folder in (first, second):
+        folder.mkdir()
+    chat = telegram.private(telegram.user("Ana"))
+    async with run_up(telegram, first):
+        await chat.send(chat.owner, "/rules")
+        await chat.wait_for("The rules")
+    settings = {"TELEGRAM_TOKEN": telegram.token, "CODEMOJEX_TELEGRAM_API": telegram.url}
+    done = await run(program_server, second, settings, "up")
+    assert done.code == 2
+    assert f"CODEMOJEX_DATA_DIR={first}/.data." in done.error
+    assert not (second / ".data").exists()
 
 
 async def test_killed_process_resumes_without_lost_or_duplicate_guesses(

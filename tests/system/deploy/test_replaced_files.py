@@ -36,6 +36,7 @@ async def test_running_bot_does_not_need_its_files(tmp_path: Path) -> None:
         http.base_url = httpx.URL(settings["CODEMOJEX_PUBLIC_URL"])
         environment = settings | {
             "PATH": os.environ["PATH"],
+            "XDG_STATE_HOME": os.environ["XDG_STATE_HOME"],
             "PYTHONPATH": str(release),
             "CODEMOJEX_VALKEY_SERVER": str(provide_server()),
             "CODEMOJEX_TELEGRAM_API": telegram.url,

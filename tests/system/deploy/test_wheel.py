@@ -39,6 +39,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def build_environment(site: Path) -> dict[str, str]:
     return {
         "PATH": os.environ["PATH"],
+        "XDG_STATE_HOME": os.environ["XDG_STATE_HOME"],
         "PYTHONPATH": os.pathsep.join([str(site), sysconfig.get_path("purelib")]),
         "CODEMOJEX_VALKEY_SERVER": str(provide_server()),
     }

@@ -1,0 +1,100 @@
+"""A bot doesn't start an empty game because its working directory has changed."""
+
+import re
+import shutil
+import sqlite3
+from collections.abc import Awaitable, Callable
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+from pydantic import SecretStr
+
+from bot.errors import ProgramError
+from bot.runtime.data_dirs import claim_data_dir
+from bot.runtime.startup import SQLITE_FILE
+from bot.settings import load_settings
+
+Start = Callable[..., Awaitable[None]]
+
+
+@pytest.fixture
+def start(tmp_path: Path, migrated_sqlite: str) -> Start:
+    """Claims a data directory, and leaves a game in it unless Telegram rejects the token."""
+
+    async def start(
+        name: str, *, is_chosen: bool = False, is_accepted: bool = True, **changes: Any
+    ) -> None:
+        changes = {"telegram_token": SecretStr("4242:test"), **changes}
+        settings = load_settings(tmp_path / name).model_copy(update=changes).for_up()
+        await claim_data_dir(settings, is_chosen=is_chosen)
+        settings.data_dir.mkdir(parents=True, exist_ok=True)
+        file = shutil.copy(migrated_sqlite, settings.data_dir / SQLITE_FILE)
+        if is_accepted:
+            with closing(sqlite3.connect(file)) as sqlite, sqlite:
+                sqlite.execute("INSERT INTO installation VALUES (true, 'ours', 4242)")
+
+    return start
+
+
+def names(folder: Path) -> Any:
+    return pytest.raises(ProgramError, match=re.escape(f"keeps its game in {folder},"))
+
+
+@pytest.mark.parametrize("is_chosen", [False, True])
+async def test_second_directory_is_refused_until_the_first_is_gone(
+    start: Start, tmp_path: Path, *, is_chosen: bool
+) -> None:
+    await start("first", is_chosen=is_chosen)
+    await start("first")
+    with names(tmp_path / "first"):
+        await start("second", telegram_token=SecretStr("4242:rotated"))
+    shutil.rmtree(tmp_path / "first")
+    await start("second")
+    with names(tmp_path / "second"):
+        await start("first")
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"is_chosen": True},
+        {"database_url": SecretStr("postgresql://localhost/game")},
+        {"telegram_token": SecretStr("7:other")},
+        {"telegram_api": "http://127.0.0.1:8081"},
+    ],
+)
+async def test_deliberate_second_game_starts_and_leaves_the_first_protected(
+    start: Start, tmp_path: Path, changes: dict[str, Any]
+) -> None:
+    await start("first")
+    await start("second", **changes)
+    with names(tmp_path / "first"):
+        await start("third")
+
+
+async def test_game_that_was_restored_elsewhere_starts_there(start: Start, tmp_path: Path) -> None:
+    await start("first")
+    shutil.copytree(tmp_path / "first", tmp_path / "second")
+    await start("second")
+    with names(tmp_path / "second"):
+        await start("third")
+
+
+async def test_directory_in_which_the_token_was_rejected_is_replaced(
+    start: Start, tmp_path: Path
+) -> None:
+    await start("first", is_accepted=False)
+    await start("second")
+    with names(tmp_path / "second"):
+        await start("first")
+
+
+async def test_bot_starts_if_the_state_directory_cannot_be_created(
+    start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "file").touch()
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "file"))
+    await start("first")
+    assert (tmp_path / "first/telegram" / SQLITE_FILE).exists()
