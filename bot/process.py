@@ -7,6 +7,7 @@ from contextlib import (
     asynccontextmanager,
 )
 from itertools import compress
+from pathlib import Path
 
 import typer
 from telegram import Bot
@@ -22,14 +23,22 @@ from engine.service.core.context import Services
 
 
 async def serve_telegram(
-    settings: Settings, redis_url: str, stop: asyncio.Event, *, is_bot: bool, is_worker: bool
+    settings: Settings,
+    redis_url: str,
+    stop: asyncio.Event,
+    *,
+    is_bot: bool,
+    is_worker: bool,
+    deletion_log: Path | None = None,
 ) -> None:
     """Run the bot role, the worker role or both until ``stop`` is set.
 
     A process with both roles (``codemojex up``) also migrates the database at startup.
     """
     async with (
-        _open_services(settings, redis_url, is_bot=is_bot, is_worker=is_worker) as services,
+        _open_services(
+            settings, redis_url, deletion_log, is_bot=is_bot, is_worker=is_worker
+        ) as services,
         open_bot(settings) as telegram,
         AsyncExitStack() as stack,
     ):
@@ -57,12 +66,17 @@ async def serve_telegram(
 
 @asynccontextmanager
 async def _open_services(
-    settings: Settings, redis_url: str, *, is_bot: bool, is_worker: bool
+    settings: Settings, redis_url: str, deletion_log: Path | None, *, is_bot: bool, is_worker: bool
 ) -> AsyncIterator[Services]:
     roles = " ".join(compress(("bot", "worker"), (is_bot, is_worker)))
     url = startup.database_url(settings)
     async with startup.open_services(
-        settings, redis_url, url, is_migrating=is_bot and is_worker, roles=roles
+        settings,
+        redis_url,
+        url,
+        is_migrating=is_bot and is_worker,
+        roles=roles,
+        deletion_log=deletion_log,
     ) as services:
         await startup.check_replicas(services.redis, settings.redis_replicas)
         typer.echo(f"Database: {services.database.name}. Redis: {settings.redis_name}.")

@@ -12,7 +12,7 @@ from typing import Final, NoReturn
 
 import typer
 
-from bot.backup import load, redis_dump
+from bot.backup import deletions, load, redis_dump
 from bot.backup.reader import Backup
 from bot.errors import ExitCode, ProgramError
 from bot.runtime import old_taps, startup
@@ -42,12 +42,13 @@ def restore(settings: Settings, backup: Backup, operator: Operator) -> None:
     Raises:
         ProgramError: If a server is unusable or has other game data, or if the backup is invalid.
     """
+    deleted_ids = deletions.read_log(settings)
     asyncio.run(startup.check_persistence(settings))
     if asyncio.run(_check_target(settings, backup)):
         typer.echo("A previous restore has already copied and verified all data.")
     else:
         asyncio.run(_copy(settings, backup, backup.check_keys()))
-    asyncio.run(_finish(settings, backup, operator))
+    asyncio.run(_finish(settings, backup, operator, deleted_ids))
 
 
 async def describe(backup: Backup, keys: redis_dump.Contents) -> str:
@@ -145,7 +146,9 @@ async def _replace_keys(settings: Settings, backup: Backup, keys: redis_dump.Con
             raise ProgramError("Redis lost data during the restore; run the same command again")
 
 
-async def _finish(settings: Settings, backup: Backup, operator: Operator) -> None:
+async def _finish(
+    settings: Settings, backup: Backup, operator: Operator, deleted_ids: list[str]
+) -> None:
     """Make the queues match their jobs and the database, and remove the marker. Idempotent.
 
     A running bot changes Redis while it is copied. Its chats have since seen the messages in the
@@ -157,6 +160,7 @@ async def _finish(settings: Settings, backup: Backup, operator: Operator) -> Non
         async with startup.open_services(saved, redis_url, startup.database_url(saved)) as services:
             await audit_queues(services, repair=True)
             await old_taps.move_to_journal(redis, saved)
+            await deletions.repeat(services, deleted_ids)
             if backup.manifest.was_running:
                 count = await end_open_rounds(services)
                 await outbox.renew_boards(services)

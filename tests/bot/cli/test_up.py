@@ -72,6 +72,16 @@ async def test_same_token_is_refused_in_another_directory(
     assert not (second / ".data").exists()
 
 
+async def test_deletion_is_logged_beside_the_data(telegram: FakeTelegram, tmp_path: Path) -> None:
+    chat = telegram.private(telegram.user("Ana"))
+    log = tmp_path / ".data/deleted-players"
+    async with run_up(telegram, tmp_path):
+        await chat.send(chat.owner, "/deleteme")
+        await chat.press(chat.owner, await chat.wait_for("Shall I delete"), "Delete my data")
+        await wait_until(log.exists, "the deletion is logged")
+    assert list_readable_by_others(tmp_path / ".data") == []
+
+
 async def test_killed_process_resumes_without_lost_or_duplicate_guesses(
     telegram: FakeTelegram, tmp_path: Path
 ) -> None:
