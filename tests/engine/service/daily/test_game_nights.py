@@ -15,6 +15,7 @@ from engine.game.settings import OFF, ON, Setting
 from engine.service.core.chats import close_chat
 from engine.service.core.context import Services
 from engine.service.core.directory import read_open_round, register_room
+from engine.service.core.requests import Outcome
 from engine.service.operators.actions import set_global_pause, set_room_pause
 from engine.service.operators.blocks import set_block
 from engine.service.play.game_nights import find_due_nights, start_night
@@ -109,6 +110,18 @@ async def test_night_is_skipped_silently(room: Room, calendar: Calendar, obstacl
     assert not await run_nights(room)
     assert await room.messages(object) == unsent
     assert await find_due_nights(services, 9) == []
+
+
+@pytest.mark.parametrize("command", ["/pause no game tonight", "/pause"])
+async def test_admins_pause_between_rounds_keeps_the_night_from_starting(
+    room: Room, calendar: Calendar, command: str
+) -> None:
+    await room.choose(Setting.NIGHT, NIGHTLY)
+    calendar.go_to(0, "19:30")
+    assert await room.post(command, BEN, is_admin=False) is Outcome.IGNORED
+    assert await room.post(command) is Outcome.ACCEPTED
+    calendar.go_to(0, "20:00")
+    assert not await run_nights(room)
 
 
 @pytest.mark.parametrize(("hour", "first_day"), [(2, 6), (1, 244)], ids=["spring", "autumn"])
