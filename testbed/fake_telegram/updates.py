@@ -19,6 +19,9 @@ from testbed.fake_telegram.webhook import Webhook
 
 _ONLY_ON_REQUEST: Final = frozenset({"chat_member"})
 _MAX_PENDING: Final = 100_000
+_MAX_POLL_BYTES: Final = 4 * 2**20
+_BYTES_PER_UPDATE: Final = 50
+"""What the server allows for the ID and the punctuation around an update."""
 _PRESS_LIFETIME_MS: Final = 150_000
 _LIFETIME_MS: Final = 86_400_000
 _QUICK_REPEAT_S: Final = 0.5
@@ -35,7 +38,8 @@ class _Expiry(NamedTuple):
 class UpdateQueue:
     """Unacknowledged updates in the order of their ids.
 
-    A button press is discarded after 150 seconds, and any other update after 24 hours.
+    A button press is discarded after 150 seconds, and any other update after 24 hours. A poll ends
+    before the first update that doesn't fit into 4 MiB.
 
     Attributes:
         next_id: the id of the next update; after an idle week Telegram picks a random one.
@@ -45,7 +49,8 @@ class UpdateQueue:
         throttle_s: how long the server slows down a repeated poll or a frequent 409 response.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, measure_bytes: Callable[[Json], int]) -> None:
+        self._measure_bytes = measure_bytes
         self.next_id = next(ids)
         self.webhook: Webhook | None = None
         self.on_delivery: Callable[[Json], None] = lambda _: None
@@ -132,11 +137,21 @@ class UpdateQueue:
                     await self.raise_conflict(conflict)
             finally:
                 waiting.cancel()
-        updates = list(islice(self._updates.values(), limit))
+        updates = self._cut(islice(self._updates.values(), limit))
         for update in updates:
             self.report_delivery(update)
         self.on_poll(updates, limit)
         return updates
+
+    def _cut(self, updates: Iterable[Json]) -> list[Json]:
+        kept = []
+        left_bytes = _MAX_POLL_BYTES
+        for update in updates:
+            left_bytes -= self._measure_bytes(update) + _BYTES_PER_UPDATE
+            if left_bytes <= 0:
+                break
+            kept.append(update)
+        return kept
 
     def report_delivery(self, update: Json) -> None:
         self.on_delivery(update)

@@ -87,7 +87,7 @@ class SteppedBot:
         self.dropped_ids.update(each.update["update_id"] for each in envelopes)
 
     def _record_poll(self, updates: list[Json], limit: int) -> None:
-        self._is_behind = len(updates) == limit
+        self._is_behind = len(updates) == limit or len(updates) < len(self.pending)
         self._polled_ids.update(each["update_id"] for each in updates)
 
     def has_polled(self, update: Json) -> bool:

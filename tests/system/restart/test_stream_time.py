@@ -97,6 +97,20 @@ async def test_deadline_follows_the_dates_in_a_backlog_that_never_shrinks(
     assert await evening.read_first_winner() == winner
 
 
+@pytest.mark.parametrize("size", [60_000, 900_000])
+async def test_code_wins_behind_a_poll_that_telegram_has_cut(
+    start_evening: StartEvening, size: int
+) -> None:
+    evening = await start_evening(GROUP, "polling")
+    await wait(evening, 590)
+    await evening.do("Member", *["talk elsewhere"] * (5_000_000 // size))
+    for update in evening.bot.pending:
+        update["message"]["text"] = "a" * size
+    await evening.do("Member", "type code")
+    await wait(evening, 60)
+    assert await evening.read_first_winner() == "Member"
+
+
 @pytest.mark.parametrize("action", ["type code", "tap code"])
 async def test_code_wins_after_the_backoff_of_the_webhook_although_other_posts_arrive(
     start_evening: StartEvening, action: str

@@ -33,6 +33,13 @@ async def test_offset_acknowledges_earlier_updates(
     assert len(telegram.updates) == 1
 
 
+async def test_poll_is_cut_at_4_mib(telegram: FakeTelegram, room: Chat, ana: User) -> None:
+    for _ in range(5):
+        await room.send(ana, "a" * 2**20)
+    updates = await telegram.updates.poll(0, limit=100, timeout_ms=0)
+    assert len(updates) == 3
+
+
 async def test_second_poll_interrupts_a_long_poll(
     telegram: FakeTelegram, bot: Bot, room: Chat, ana: User
 ) -> None:

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from typing import Final
+from typing import Final, NamedTuple
 
 import structlog
 from telegram import Bot
@@ -10,7 +10,7 @@ from telegram.error import Conflict, EndPointNotFound, InvalidToken, TelegramErr
 
 from bot.errors import UnknownTokenError
 from bot.settings import Settings
-from bot.telegram.client.api import Json
+from bot.telegram.client.api import Json, response_bytes
 from bot.telegram.client.retries import retry_telegram
 from bot.telegram.inbound.parsing.sanitizer import ALLOWED_UPDATES, sanitize_update
 from bot.telegram.inbound.receiving.codes import find_codes
@@ -36,10 +36,19 @@ _LOWEST_OFFSET: Final = 1
 """Like no offset, this acknowledges nothing. Telegram delays a repeated offset by three seconds."""
 _POLLS_PER_MEASUREMENT: Final = 5
 """While polls are full, the size of the backlog is requested with the first of this many."""
+_MAY_BE_CUT_BYTES: Final = 2 * 2**20
+"""Telegram leaves out the updates that don't fit into 4 MiB, and none needs half of that."""
 _HUNG_MS: Final = 60_000
 """If one attempt takes this long, the polling lock is left to expire, so a standby takes over."""
 
 _log = structlog.get_logger(__name__)
+
+
+class _Batch(NamedTuple):
+    """The response to ``getUpdates``. If it is full, more updates may be pending."""
+
+    updates: list[Json]
+    is_full: bool
 
 
 class Poller:
@@ -115,22 +124,18 @@ class Poller:
         """Fetch and store one batch, if the inbox has capacity and this process is the leader."""
         if not await self._is_ready(stop) or not await self._lead(stop):
             return
-        limit = self._size.limit
         asked_ms = self._clock.now_ms()
-        previous_offset = self._requested_offset
-        updates = await self._fetch(limit, stop)
-        if updates is None:
+        batch = await self._fetch(self._size.limit, stop)
+        if batch is None:
             return
-        is_retry = previous_offset is not None and self._requested_offset == previous_offset
-        if is_retry and len(updates) == 1:
-            limit = 1  # Telegram limits a quick retry to one update, so more may be pending
         if not await self._lead(stop):  # Telegram delivers these updates to the new leader too
             return
         now_ms = self._clock.now_ms()
         answered_ms = min(now_ms, asked_ms + _POLL_S * 1_000)  # this process may have stalled since
-        poll = Poll(updates, len(updates) >= limit, asked_ms, answered_ms)
+        updates = batch.updates
+        poll = Poll(updates, batch.is_full, asked_ms, answered_ms)
         allowed = self._inbox.blocklist.drop_blocked(updates)
-        limit -= len(updates) - len(allowed)  # a full poll must still count as full
+        limit = len(allowed) if batch.is_full else self._size.maximum
         admitted = self._shedder.shed(allowed, now_ms, limit)
         detector = self._shedder.detector
         if detector.full_polls % _POLLS_PER_MEASUREMENT == 1 and detector.try_start_count():
@@ -170,7 +175,7 @@ class Poller:
         self.last_poll_ms = monotonic_ms()
         await is_set_within(stop, _POSTPONE_S)
 
-    async def _fetch(self, limit: int, stop: asyncio.Event) -> list[Json] | None:
+    async def _fetch(self, limit: int, stop: asyncio.Event) -> _Batch | None:
         """Long-poll for updates. Return None if ``stop`` is set first."""
         # Use short polling for the first request, because readiness depends on it, and while the
         # batch size is reduced, so that it recovers quickly.
@@ -181,20 +186,21 @@ class Poller:
         )
         started_s = time.monotonic()
         try:
-            updates = await cancel_on_stop(fetching, stop)
+            batch = await cancel_on_stop(fetching, stop)
         except TelegramError as error:
             self._size.record_failure(error, time.monotonic() - started_s)
             raise
         self._size.record_success(time.monotonic() - started_s)
         self._election.record_poll()
-        if updates == []:
+        if batch is not None and not batch.updates:
             self._offset = None  # Telegram resets update IDs after a week without updates
-        return updates
+        return batch
 
     async def _get_updates(
         self, offset: int | None, limit: int, *, wait_s: int, timeout_s: int
-    ) -> list[Json]:
+    ) -> _Batch:
         """Fetch raw JSON, because ``Bot.get_updates`` fails if any update can't be parsed."""
+        is_retry = offset is not None and offset == self._requested_offset
         self._requested_offset = offset
         fields = {
             "offset": offset,
@@ -206,7 +212,10 @@ class Poller:
         updates: list[Json] = await self._bot.do_api_request(
             "getupdates", fields, read_timeout=timeout_s
         )
-        return updates
+        if is_retry and len(updates) == 1:
+            limit = 1  # Telegram limits a quick retry to one update
+        may_be_cut = response_bytes.get() > _MAY_BE_CUT_BYTES
+        return _Batch(updates, is_full=len(updates) >= limit or may_be_cut)
 
     async def _store(self, admitted: list[Json], poll: Poll) -> bool:
         """Store a batch. Return False if Telegram must redeliver it."""
