@@ -8,8 +8,8 @@ import pytest
 
 from bot.errors import ProgramError
 from bot.runtime.startup import open_redis
-from engine.lanes.server import count_needed_replicas
-from testbed.servers.sentinel import Sentinels, run_sentinels
+from engine.lanes.server import COMMON_TAG, Server, count_needed_replicas
+from testbed.servers.sentinel import PASSWORD, Sentinels, run_sentinels
 from testbed.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -48,6 +48,21 @@ async def test_replica_with_a_broken_link_is_awaited_until_it_is_down(sentinels:
         sentinels.kill_node(port)
     await wait_for_replicas(sentinels, "is_sdown", value=True, count=2)
     assert await count_awaited(sentinels) == 0
+
+
+async def test_replica_that_has_never_linked_is_not_awaited_until_it_does(
+    sentinels: Sentinels,
+) -> None:
+    primary, _, port = sentinels.nodes
+    sentinels.execute(port, "CONFIG SET", "masterauth", "wrong")
+    sentinels.execute(port, "REPLICAOF", "NO", "ONE")  # like a reboot, this forgets the last link
+    sentinels.execute(port, "REPLICAOF", "127.0.0.1", primary)
+    await wait_for_replicas(sentinels, "master-link-down-time", -1000, 1)
+    async with open_redis(sentinels.url) as redis:
+        await Server(redis, COMMON_TAG).run_replicated(1, ("SET", "key", 1))
+    sentinels.execute(port, "CONFIG SET", "masterauth", PASSWORD)
+    await wait_for_replicas(sentinels, "master-link-status", "ok", 2)
+    assert await count_awaited(sentinels) == 2
 
 
 async def test_sentinel_user_needs_only_the_rights_from_the_manual(sentinels: Sentinels) -> None:
