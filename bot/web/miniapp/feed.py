@@ -138,7 +138,7 @@ class RoomFeed:
     def __init__(self, services: Services) -> None:
         self._services = services
         self._rooms: dict[RoomId, _WatchedRoom] = {}
-        self._awaited = WeakValueDictionary[RequestId, asyncio.Future[list[Any]]]()
+        self._awaited = WeakValueDictionary[RequestId, asyncio.Future[list[Any] | None]]()
         self._is_closed = False
         # All clients of a room may miss the same result.
         self._read_result = alru_cache(ttl=_MIN_INTERVAL_S)(
@@ -207,8 +207,8 @@ class RoomFeed:
         for room_id in self._rooms.keys() & set(room_ids):
             self._rooms[room_id].changed.set()
 
-    def expect_score(self, request_id: RequestId) -> asyncio.Future[list[Any]]:
-        """Return a future that resolves to the scored guess for a request.
+    def expect_score(self, request_id: RequestId) -> asyncio.Future[list[Any] | None]:
+        """Return a future that resolves to the scored guess for a request, or None if rejected.
 
         Duplicate requests share one future, which is discarded when none of them references it.
         """

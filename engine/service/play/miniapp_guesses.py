@@ -1,27 +1,34 @@
 """Lets a correct guess from the Mini App wait behind the earlier commands and guesses of its chat.
 
 Only a wrong guess may overtake a command. The update worker submits the guess in its turn. If it is
-rejected then, the player learns why when the Mini App repeats its request.
+rejected then, the rejection is saved, so that a repeated request isn't judged again.
 """
 
 from collections.abc import Mapping
 from hashlib import sha256
 from typing import Any, Final, NamedTuple, Self
 
+from pydantic import TypeAdapter
 from pydantic_core import to_json
 
-from engine import ids
+from engine import ids, redis_keys
+from engine.game.days import DAY_MS
+from engine.game.messages import Reason, Rejection
 from engine.game.model import Account, ChatLocation
+from engine.game.request_id import RequestId
 from engine.ids import RoundId
-from engine.lanes import NO_CAP, Submission
+from engine.lanes import NO_CAP, Submission, write_even_if_full
 from engine.service.core import updates
 from engine.service.core.context import Services
-from engine.service.core.requests import Request
+from engine.service.core.requests import Outcome, Request
 from engine.service.core.update_metadata import UpdateMetadata
+from engine.service.core.work import publish_changes
+from engine.service.play.payload import dedup_key_of
 from engine.service.play.validation import ValidGuess
 
 _FIRST_UPDATE_ID: Final = 2**32
 """Telegram's own update IDs are lower."""
+_REJECTION_FORMAT: Final = TypeAdapter(Rejection)
 
 
 class MiniAppGuess(NamedTuple):
@@ -44,14 +51,21 @@ class MiniAppGuess(NamedTuple):
         return cls(request, content["round_id"], tuple(content["emoji_ids"]))
 
 
-async def try_to_wait(services: Services, guess: ValidGuess) -> bool:
-    """Queue a correct guess in the urgent group of its chat. Return False if it needn't wait."""
+async def try_to_wait(services: Services, guess: ValidGuess) -> Outcome | Rejection | None:
+    """Queue a correct guess in the urgent group of its chat. Return None if it needn't wait.
+
+    If the same request has waited before and was rejected, return that rejection.
+    """
     request = guess.request
     tg_chat_id = request.location.tg_chat_id
     if not guess.may_decide or request.location.is_private:
-        return False
-    if not await updates.count_ordered_updates(services, tg_chat_id):
-        return False
+        return None
+    # Count first, because a guess leaves the queue only after its rejection is saved.
+    must_wait = await updates.count_ordered_updates(services, tg_chat_id)
+    if rejection := await read_rejection(services, request.request_id):
+        return rejection
+    if not must_wait:
+        return None
     content = {
         "location": request.location,
         "from": {"id": guess.account.tg_user_id, "name": guess.account.name},
@@ -71,4 +85,20 @@ async def try_to_wait(services: Services, guess: ValidGuess) -> bool:
         ignores_cap=True,
     )
     await services.updates.enqueue_many([job], lane_cap=NO_CAP)
-    return True
+    return Outcome.ACCEPTED
+
+
+async def reject(services: Services, request_id: RequestId, rejection: Rejection) -> None:
+    """Save the rejection of a guess that has waited, and wake the requests for its score."""
+    if rejection.says_paused:  # a repeated request gets this only after the pause
+        rejection = Rejection(Reason.WAS_PAUSED, is_guess=True)
+    key = redis_keys.miniapp_rejection(dedup_key_of(request_id))
+    value = _REJECTION_FORMAT.dump_json(rejection, exclude_defaults=True).decode()
+    await write_even_if_full(services.redis, "SET", key, value, "PX", DAY_MS)
+    await publish_changes(services, room_ids=(), scores={request_id: None})
+
+
+async def read_rejection(services: Services, request_id: RequestId) -> Rejection | None:
+    """Return what ``reject`` has saved for a request, or None."""
+    value = await services.redis.get(redis_keys.miniapp_rejection(dedup_key_of(request_id)))
+    return None if value is None else _REJECTION_FORMAT.validate_json(value)

@@ -27,7 +27,7 @@ from engine.game.model import Ban, ChatLocation
 from engine.service.core.context import Services
 from engine.service.core.requests import Outcome, Request
 from engine.service.core.update_metadata import UpdateMetadata
-from engine.service.play import intake, validation
+from engine.service.play import intake, miniapp_guesses, validation
 from engine.service.play.miniapp_guesses import MiniAppGuess
 from engine.service.play.validation import GuessContext, TypedText, ValidGuess
 
@@ -121,6 +121,9 @@ class Guesses:
         by_chat = {each.tg_chat_id: batch.contexts[each] for each in checks if checks[each]}
         for context in by_chat.values():
             await intake.reopen_if_unreachable(self._services, context)
+        for envelope, guess in batch.miniapp_guesses.items():  # a repeat may have raced a rejection
+            earlier = await miniapp_guesses.read_rejection(self._services, guess.request.request_id)
+            checks[envelope] = earlier or checks[envelope]
         return await self._finish(envelopes, batch, checks, waiting=())
 
     async def _read(self, envelopes: Sequence[Envelope]) -> _Batch:
@@ -184,11 +187,14 @@ class Guesses:
         checks: _Checks,
         waiting: Collection[Envelope],
     ) -> Leftovers:
-        """Enqueue the guesses that needn't wait, answer the taps, and sort the rest."""
+        """Enqueue the guesses that needn't wait, answer taps and the Mini App, and sort the rest."""
         ready = [each for each in envelopes if each in batch.contexts and each not in waiting]
         results = await self._enqueue({each: checks.get(each) for each in ready})
         if batch.taps:
             await self._keypad.answer(batch.taps.values(), results)
+        for envelope, guess in batch.miniapp_guesses.items():
+            if isinstance(result := results.get(envelope), Rejection):
+                await miniapp_guesses.reject(self._services, guess.request.request_id, result)
         copies = {each: batch.build_waiting(each) for each in waiting}
         left = Leftovers(chatter=[], rejected={}, waiting=copies)
         dropped = []
