@@ -1,19 +1,23 @@
 """A win earns three stars, or none after 50 wrong guesses of the winner."""
 
 from dataclasses import replace
+from itertools import permutations
 
 import pytest
 from sqlalchemy import delete, update
 
 from bot.texts.render import Renderer
+from engine import redis_keys
 from engine.game.messages import Leaderboard, Profile, RoundOver
 from engine.game.model import Account
 from engine.service.core.context import Services
+from engine.service.core.requests import Outcome
 from engine.service.play.miniapp_views import read_room_view
 from engine.service.workers.scoring import score_guesses
 from engine.store.tables import guesses, rounds
-from testbed.room import ANA, BEN, Room, score_all
+from testbed.room import ANA, BEN, MIRA, Room, score_all
 from tests.support.samples import OVER
+from tests.support.services import PassTime
 
 
 @pytest.fixture
@@ -117,3 +121,65 @@ async def test_guesses_that_retention_has_deleted_still_cost_stars(room: Room) -
         await sql.execute(delete(guesses))
     await win(room, ANA)
     assert await read_stars(room) == {}
+
+
+async def list_wrong(room: Room, count: int) -> list[str]:
+    """Return distinct wrong guesses."""
+    round_ = await room.round()
+    rows = [row for row in permutations(round_.keyboard, 4) if row != round_.secret]
+    return ["".join(round_.theme.emoji_of(row)) for row in rows[:count]]
+
+
+async def fill_room(room: Room) -> None:
+    """Let two other players use up a tiny cap and its reserve."""
+    room_id = (await room.round()).room_id
+    await room.services.guesses.of(room_id).cap(room_id, 1, 50)
+    await miss(room, BEN, 1)
+    await miss(room, MIRA, 1)
+
+
+async def send_refused(room: Room, texts: list[str]) -> None:
+    for text in texts:
+        assert await room.post(text, ANA) is Outcome.REJECTED
+
+
+@pytest.mark.parametrize(("scored", "refused", "stars"), [(0, 50, 0), (9, 40, 3), (10, 40, 0)])
+async def test_wrong_guesses_that_a_full_room_refused_cost_the_stars_too(
+    room: Room, scored: int, refused: int, stars: int
+) -> None:
+    wrong = await list_wrong(room, scored + refused)
+    for text in wrong[:scored]:
+        await room.post(text, ANA)
+    await score_all(room.services)
+    await fill_room(room)
+    await send_refused(room, wrong[scored:])
+    ending = await win(room, ANA)
+    assert (await read_stars(room)).get("Ana", 0) == stars
+    assert ("No stars after 50 wrong guesses" in ending) == (stars == 0)
+
+
+async def test_guess_that_is_sent_again_after_refusals_counts_once(room: Room) -> None:
+    wrong = await list_wrong(room, 26)
+    await fill_room(room)
+    await send_refused(room, wrong * 2)
+    for text in wrong:
+        await score_all(room.services)
+        assert await room.post(text, ANA) is Outcome.ACCEPTED
+    await win(room, ANA)
+    assert await read_stars(room) == {"Ana": 3}
+
+
+async def test_refusals_of_others_and_after_the_code_cost_nothing(
+    room: Room, pass_time: PassTime
+) -> None:
+    wrong = await list_wrong(room, 51)
+    await fill_room(room)
+    for text in wrong:
+        await room.post(text, BEN)
+    await room.post(await room.secret(), ANA)
+    pass_time(1)
+    await send_refused(room, wrong)
+    key = redis_keys.refused_guesses((await room.round()).id, ANA.tg_user_id)
+    assert await room.services.redis.zcard(key) == 50
+    await score_all(room.services)
+    assert await read_stars(room) == {"Ana": 3}

@@ -1,0 +1,54 @@
+"""Counts the wrong guesses of a winner, which can cost the stars.
+
+A full room refuses wrong guesses but accepts the code, so a refusal shows that a guess is wrong.
+Refused guesses therefore count too. Each counts once, because a player is told to send it again.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import Final
+
+from engine import redis_keys
+from engine.game.rules import MISS_LIMIT
+from engine.lanes.server import read_script
+from engine.service.core.context import Services
+from engine.service.core.work import UnitOfWork
+from engine.service.play.validation import ValidGuess
+from engine.store import guesses, players
+
+_TTL_S: Final = 3_600
+
+
+async def record_refused(services: Services, refused: Iterable[ValidGuess]) -> None:
+    """Remember the first ``MISS_LIMIT`` distinct wrong guesses of each player that didn't fit."""
+    by_round = defaultdict(list)
+    for guess in refused:
+        if not guess.may_decide:
+            by_round[guess.round.id].append(guess)
+    await asyncio.gather(*(_record_in_round(services, each) for each in by_round.values()))
+
+
+async def _record_in_round(services: Services, refused: Iterable[ValidGuess]) -> None:
+    keys = []
+    values: list[int | str] = [MISS_LIMIT, _TTL_S]
+    for guess in refused:
+        keys.append(redis_keys.refused_guesses(guess.round.id, guess.account.tg_user_id))
+        values += [guess.request.received_ms or services.clock.now_ms(), " ".join(guess.emoji_ids)]
+    record = services.redis.register_script(read_script("engine.service", "record_refused"))
+    await record(keys, values)
+
+
+async def count_misses(work: UnitOfWork, code: guesses.GuessRecord, received_ms: int) -> int:
+    """Count a player's wrong guesses up to the stored code, which arrived at ``received_ms``."""
+    scored_count = await guesses.count_guesses_before(work.sql, code)
+    account = await players.find_account(work.sql, code.player_id)
+    if account is None:
+        return scored_count
+    key = redis_keys.refused_guesses(code.round_id, account.tg_user_id)
+    members = await work.services.redis.zrangebyscore(key, 0, received_ms)
+    if not members:
+        return scored_count
+    refused = {tuple(member.decode().split()) for member in members}
+    scored = await guesses.list_best(work.sql, code.round_id, MISS_LIMIT, code.player_id)
+    return scored_count + len(refused - {each.emoji_ids for each in scored})
