@@ -5,10 +5,12 @@ from collections.abc import Iterable
 from contextlib import aclosing, suppress
 from typing import Final, NamedTuple
 
+from engine import redis_keys
 from engine.game.model import Room, Round
-from engine.ids import RoomId
+from engine.ids import RoomId, RoundId
 from engine.lanes import NO_CAP, Job, Record, State
 from engine.service.core.context import Services
+from engine.service.core.errors import log_redis_error
 from engine.service.core.limits import find_ceiling, is_throttled
 from engine.service.core.requests import Request
 from engine.service.play.payload import GuessPayload, UnreadableGuessError
@@ -18,6 +20,7 @@ _WAIT_MS: Final = 400
 _ENDING_WAIT_MS: Final = 8_000
 """The wait for guesses that end the round. It outlasts the lease of a crashed score worker."""
 _RECHECK_S: Final = 0.02
+_QUEUED_CODE_S: Final = 3_600
 
 
 class QueuedGuess(NamedTuple):
@@ -85,6 +88,19 @@ async def wait_for_scoring(services: Services, request: Request, room: Room, rou
         if not await _has_jobs_up_to(services, room.id, queued[-1].job.seq):
             return
         await asyncio.sleep(_RECHECK_S)
+
+
+async def mark_code_queued(services: Services, round_id: RoundId) -> None:
+    """Record that a round's code is queued, because a large backlog is too costly to search."""
+    with log_redis_error("code_not_marked"):
+        await services.redis.set(redis_keys.queued_code(round_id), 1, ex=_QUEUED_CODE_S)
+
+
+async def has_queued_code(services: Services, round_: Round) -> bool:
+    """Return whether an open round has been solved by a guess that is yet to be scored."""
+    if not await services.redis.exists(redis_keys.queued_code(round_.id)):
+        return False
+    return await count_queued(services, round_.room_id) > 0  # an operator may have drained it
 
 
 async def count_queued(services: Services, room_id: RoomId) -> int:

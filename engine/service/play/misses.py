@@ -7,7 +7,7 @@ Refused guesses therefore count too. Each counts once, because a player is told 
 import asyncio
 from collections import defaultdict
 from collections.abc import Iterable
-from typing import Final
+from typing import Any, Final
 
 from engine import redis_keys
 from engine.game.rules import MISS_LIMIT
@@ -46,7 +46,7 @@ async def count_misses(work: UnitOfWork, code: guesses.GuessRecord, received_ms:
     if account is None:
         return scored_count
     key = redis_keys.refused_guesses(code.round_id, account.tg_user_id)
-    members = await work.services.redis.zrangebyscore(key, 0, received_ms)
+    members: Any = await work.services.redis.zrangebyscore(key, 0, received_ms)
     if not members:
         return scored_count
     refused = {tuple(member.decode().split()) for member in members}
