@@ -57,7 +57,7 @@ class Watermark:
 
 
 async def save_chat_watermark(services: Services, tg_chat_id: int, at_ms: int) -> None:
-    """Give a chat its own watermark, until the common one has passed the current time."""
+    """Hold a chat's watermark back, until the common one has passed the current time."""
     key = redis_keys.chat_watermark(tg_chat_id)
     value = f"{at_ms} {services.clock.now_ms()}"
     await write_even_if_full(services.redis, "SET", key, value, "PX", HOUR_MS)
@@ -77,5 +77,5 @@ async def read_watermarks_ms(services: Services, tg_chat_ids: Collection[int]) -
         if own is not None:
             own_ms, saved_ms = map(int, own.split())
             if common_ms < saved_ms:
-                watermarks_ms[tg_chat_id] = own_ms
+                watermarks_ms[tg_chat_id] = min(own_ms, common_ms)
     return watermarks_ms

@@ -31,6 +31,7 @@ async def start_evening(
     async def start(setup: Setup, mode: UpdateMode) -> Evening:
         await telegram.updates.set_webhook(None)
         telegram.updates._updates.clear()
+        telegram.faults.clear()
         await services.redis.flushall()
         async with services.database.transaction() as sql:
             for table in reversed(metadata.sorted_tables):

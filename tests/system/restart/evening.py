@@ -70,11 +70,11 @@ class Evening:
         self._services = bot.services
         self._clock = bot.clock
         self._started_s = bot.clock.date_s
-        self._people = {name: telegram.user(name) for name in PEOPLE}
+        self.people = {name: telegram.user(name) for name in PEOPLE}
         self._flooder = telegram.user("Flooder")
-        admin, *members = self._people.values()
+        admin, *members = self.people.values()
         if kind == "private":
-            self._people = dict.fromkeys(PEOPLE, admin)
+            self.people = dict.fromkeys(PEOPLE, admin)
             self._chat: Chat = telegram.private(admin)
         else:
             self._chat = telegram.supergroup("Friends", admin, *members, is_forum=kind == "forum")
@@ -97,7 +97,7 @@ class Evening:
     async def start(self) -> None:
         await self.bot.restart()
         for topic, room in enumerate(self._rooms):
-            await self._type(self._people["Starter"], "/newgame", topic)
+            await self._type(self.people["Starter"], "/newgame", topic)
             self._date_pending()
             await self.bot.finish()
             self._first_rounds[room] = await room.round()
@@ -129,11 +129,11 @@ class Evening:
     async def send(self, number: int, step: Step, text: str) -> None:
         """Leave the updates of a step at Telegram, or send its Mini App request."""
         telegram = self._chat.telegram
-        user = self._people[step.who]
+        user = self.people[step.who]
         first_id = telegram.updates.next_id
         match step.action.split():
             case ["mute" | "unmute"]:
-                await self._set_muted(self._people["Member"], is_muted=step.action == "mute")
+                await self._set_muted(self.people["Member"], is_muted=step.action == "mute")
             case ["tap" | "press", _]:
                 await self._tap(user, step)
             case ["miniapp", _]:
@@ -174,7 +174,7 @@ class Evening:
         topic_id = self._find_room(topic).location.thread_id
         replied = self._posts[topic]
         if text == "/ignore":
-            replied = self._chat.create_message(self._people["Member"], "Hello")
+            replied = self._chat.create_message(self.people["Member"], "Hello")
         message = await self._chat.send(user, text, topic_id=topic_id, reply_to=replied)
         return message.id
 
@@ -239,7 +239,7 @@ class Evening:
         assert stored is not None
         async with self._services.database.reading() as sql:
             played = await rounds.list_newest_regular(sql, stored.id, limit=100)
-            banned = await bans.find(sql, stored.chat_id, self._people["Member"].id)
+            banned = await bans.find(sql, stored.chat_id, self.people["Member"].id)
         described = await self._describe_rounds(played)
         post_ids = [post and post.id for post in self._posts]
         return {

@@ -3,10 +3,12 @@
 import asyncio
 import json
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final, Literal
 
 from starlette.requests import Request
 from telegram import Bot
+from telegram.error import TelegramError
 
 from bot.telegram.client.api import Json
 from bot.telegram.inbound.parsing.envelopes import Envelope
@@ -73,6 +75,7 @@ class SteppedBot:
         services = self.services
         self._inbox = InboxWithWorker(services, self._bot)
         self._inbox.worker._overflow.notify = self._record_dropped
+        await self._inbox.blocklist.refresh()
         await self._inbox.watermark.start()
         update_mode = build_update_mode(self._settings, services, self._bot)
         parts = self._settings, services, self._bot, self._inbox, update_mode
@@ -81,7 +84,18 @@ class SteppedBot:
             self._poller._election.lock = PollingLock(None)
         else:
             self._webhook = Webhook(*parts)
+            await self.check_status()
+
+    async def check_status(self) -> None:
+        """Let the webhook ask Telegram for its status, which may fail."""
+        with suppress(TelegramError):
             await self._webhook._check()
+
+    def fail_post(self) -> None:
+        """Let the status report that a post has just failed."""
+        webhook = self.telegram.updates.webhook
+        webhook.last_error = "Connection refused"
+        webhook.last_error_s = self.clock.date_s
 
     def _record_dropped(self, envelopes: Sequence[Envelope]) -> None:
         self.dropped_ids.update(each.update["update_id"] for each in envelopes)
@@ -95,12 +109,10 @@ class SteppedBot:
 
     async def miss_updates(self) -> None:
         """Let time have passed in which no poll or post got through."""
-        webhook = self.telegram.updates.webhook
-        if webhook is not None:
+        if self.mode == "webhook":
             if self.pending:
-                webhook.last_error = "Connection refused"
-                webhook.last_error_s = self.clock.date_s
-            await self._webhook._check()
+                self.fail_post()
+            await self.check_status()
         await self.run_timers()
 
     async def receive_some(self) -> None:
@@ -110,7 +122,7 @@ class SteppedBot:
         else:
             if self.pending:
                 await self.post(min(self.pending, key=_find_chat_id))
-            await self._webhook._check()
+            await self.check_status()
             self._is_behind = bool(self.pending)
         await self.run_timers()
 
@@ -119,15 +131,18 @@ class SteppedBot:
         while self._is_behind:
             await self.receive_some()
 
-    async def post(self, update: Json) -> None:
+    async def post(self, update: Json, expected_status: int = 200) -> None:
         async def receive() -> Json:
             return {"type": "http.request", "body": json.dumps(update).encode()}
 
         secret = b"x-telegram-bot-api-secret-token", self._settings.webhook_secret.encode()
         request = Request({"type": "http", "headers": [secret]}, receive)
         response = await self._webhook.handle_post(request)
-        assert response.status_code == 200
-        self.telegram.updates.acknowledge(update)
+        assert response.status_code == expected_status
+        if expected_status == 200:
+            self.telegram.updates.acknowledge(update)
+        else:
+            self.fail_post()
 
     async def handle(self) -> None:
         """Empty the update queue. Until now, its commands have waited for the admin lookup."""

@@ -3,10 +3,14 @@
 import pytest
 from sqlalchemy import select
 
+from engine.game.model import ChatLocation
+from engine.service.operators.blocks import set_block
 from engine.store.tables import guesses
 from testbed.fake_telegram import Chat
+from testbed.room import OLGA
 from tests.bot.telegram.inbound.entry import build_press, is_paused
 from tests.system.restart.evening import Evening, Setup, StartEvening
+from tests.system.restart.posting import Conditions, Outage, Poster
 from tests.system.restart.stepped_bot import UpdateMode
 
 in_both_modes = pytest.mark.parametrize("mode", ["polling", "webhook"])
@@ -135,6 +139,70 @@ async def test_one_failed_post_delays_deadlines_only_briefly(start_evening: Star
     assert await evening.room.is_over()
 
 
+@pytest.mark.parametrize(
+    "conditions",
+    [
+        pytest.param(Conditions(refuses_a_chat=True), id="refused chat"),
+        pytest.param(Conditions(fail_every_s=5), id="rare failures"),
+        pytest.param(Conditions((Outage(-9, 1),), has_tapper=True), id="steady tapper"),
+        pytest.param(Conditions(status_fails=True), id="no status"),
+    ],
+)
+async def test_round_ends_soon_while_posts_get_through(
+    start_evening: StartEvening, conditions: Conditions
+) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    poster = Poster(evening, conditions)
+    await poster.start(-12)
+    await poster.run_until(2)
+    await evening.do("Starter", "tap code")
+    await poster.run_until(6)
+    assert await evening.room.is_over()
+    assert await evening.read_first_winner() is None
+
+
+async def test_silence_in_which_no_post_has_failed_is_not_waited_for(
+    start_evening: StartEvening,
+) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    poster = Poster(evening, Conditions(talk_every_s=10, refuses_a_chat=True))
+    await poster.start(-40)  # the retries fail 10 s before the deadline, and 22 s after it
+    await poster.run_until(18)
+    assert await evening.room.is_over()
+
+
+async def test_backlog_of_a_blocked_group_delays_no_deadline(start_evening: StartEvening) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    bot = evening.bot
+    flooded = bot.telegram.supergroup("Flood", find_chat(evening).owner)
+    await set_block(bot.services, OLGA, ChatLocation(flooded.id), is_blocked=True)
+    await wait(evening, 598)
+    await bot.restart()
+    for _ in range(20):
+        await flooded.send(flooded.owner, "Hello")
+    await crawl(evening, 8)
+    assert await evening.room.is_over()
+
+
+async def test_code_wins_after_redis_was_full_although_talk_got_through(
+    start_evening: StartEvening,
+) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    bot = evening.bot
+    await wait(evening, 598)
+    await evening.do("Member", "type code")
+    (code,) = bot.pending
+    await bot.services.redis.config_set("maxmemory", 1)
+    try:
+        for _ in range(6):
+            await bot.post(code, expected_status=503)
+            await crawl(evening, 2, "talk elsewhere")
+    finally:
+        await bot.services.redis.config_set("maxmemory", 0)
+    await bot.finish()
+    assert await evening.read_first_winner() == "Member"
+
+
 async def test_webhook_backlog_of_one_chat_delays_no_pause_or_deadline_of_another(
     start_evening: StartEvening,
 ) -> None:
@@ -150,17 +218,13 @@ async def test_webhook_backlog_of_one_chat_delays_no_pause_or_deadline_of_anothe
     assert await evening.room.is_over()
 
 
-@pytest.mark.parametrize("way", ["type", "tap"])
 async def test_webhook_backlog_of_a_chat_delays_its_own_deadline(
-    start_evening: StartEvening, way: str
+    start_evening: StartEvening,
 ) -> None:
     evening = await start_evening(GROUP, "webhook")
     await wait(evening, 595)
-    await evening.do("Member", *[f"{way} wrong"] * 8, f"{way} code")
-    if way == "tap":  # presses have no date, so only an outage shows that they are late
-        evening.pass_time(3)
-        await evening.bot.miss_updates()
-    for _ in range(45):
+    await evening.do("Member", *["type wrong"] * 12, "type code")
+    for _ in range(13):
         await crawl(evening, 1)
         await evening.bot.score()
     assert await evening.read_first_winner() == "Member"
@@ -215,14 +279,24 @@ async def test_presses_form_no_other_guess_if_the_webhook_may_have_lost_one(
     assert list(scored) == [" ".join(round_.secret[::-1])] * guess_count
 
 
+@pytest.mark.parametrize("quiet_s", [0, 200])
 async def test_draft_survives_a_quick_restart_of_a_quiet_webhook(
-    start_evening: StartEvening,
+    start_evening: StartEvening, quiet_s: int
 ) -> None:
     evening = await start_evening(GROUP, "webhook")
     await wait(evening, 300)
-    await evening.do("Member", "tap code")
-    await evening.bot.post(evening.bot.pending[0])
-    await evening.bot.run_timers()
+    chat = find_chat(evening)
+    round_ = await evening.room.round()
+    digits = round_.id.removeprefix("GAM")
+    for emoji_id in round_.secret:
+        await build_press(chat, chat.owner, f"t{digits}:{round_.keyboard.index(emoji_id)}")
+    await wait(evening, 0)
+    for _ in range(quiet_s // 5):
+        evening.pass_time(5)
+        await evening.bot.miss_updates()
+    await build_press(chat, chat.owner, f"g{digits}")
+    evening.pass_time(10)
+    evening.bot.fail_post()
     await evening.bot.restart()
     await evening.bot.finish()
-    assert await evening.read_first_winner() == "Member"
+    assert await evening.read_first_winner() == "Admin"

@@ -87,6 +87,7 @@ class Webhook:
         try:
             raw_update = json.loads(body)
             if not self._inbox.blocklist.drop_blocked([raw_update]):
+                await self._inbox.attempt(self._time.record_dropped())
                 return Response()
             update = sanitizer.sanitize_update(raw_update, self._bot.username)
         except ValueError, AttributeError, RecursionError:  # not a JSON object

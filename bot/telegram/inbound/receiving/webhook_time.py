@@ -1,8 +1,8 @@
-"""The stream time of a webhook, where only the updates of one *source* arrive in order.
+"""The stream time of a webhook, where only the messages of one chat arrive in order.
 
-A source is the messages of a chat, or the presses of a user. Telegram posts the next update of a
-source as soon as it has the response to the last one. So unless posts fail or all connections are
-busy, a silent source has nothing pending, and only the chats whose updates arrive late are behind.
+The time follows the last post that got through, or the last status with nothing pending. A silence
+between them may have been an outage, so the time then waits once, until Telegram has retried. A
+chat whose messages arrive late has its own time.
 """
 
 from collections.abc import Sequence
@@ -25,21 +25,34 @@ CONNECTIONS: Final = 100
 CHECK_S: Final = 4
 """The interval for checking the delivery status while nothing is pending. Deadlines wait for it."""
 _TRANSIT_MS: Final = 3_000
-"""How long a post may be on its way."""
+"""How long a post may be on its way, including one retry."""
+_MIN_BACKOFF_MS: Final = 2_000
 _MAX_BACKOFF_MS: Final = 120_000
 """After a failure, Telegram waits about as long as the post has been failing, up to this limit.
 
 It discards a press at the first failure after this long, because the retry would be too late.
 """
+_IDLE_SILENCE_MS: Final = CHECK_S * 1_000 + _TRANSIT_MS
+"""While nothing is pending, a silence this long is only the interval between two checks."""
+_BUSY_SAVE_MS: Final = 1_000
+_IDLE_SAVE_MS: Final = 20_000
+"""Even an idle bot saves its time, or the next process would take the quiet for an outage."""
 
-type _Source = tuple[str, int]
 
+class _Silence(NamedTuple):
+    """A period in which no post got through, and no status showed that nothing was pending."""
 
-class _Arrival(NamedTuple):
-    """The latest update of a source. ``sent_ms`` is None if it has arrived promptly."""
+    start_ms: int
+    end_ms: int
 
-    tg_chat_id: int
-    sent_ms: int | None
+    @property
+    def length_ms(self) -> int:
+        return self.end_ms - self.start_ms
+
+    @property
+    def retried_ms(self) -> int:
+        """By when the posts that failed in this period have arrived."""
+        return self.end_ms + min(self.length_ms, _MAX_BACKOFF_MS) + _TRANSIT_MS
 
 
 class WebhookTime:
@@ -47,75 +60,74 @@ class WebhookTime:
 
     def __init__(self, services: Services, inbox: Inbox) -> None:
         self._services = services
+        self._clock = services.clock
         self._watermark = inbox.watermark
         self._stream = inbox.stream
-        self._arrivals = TTLCache[_Source, _Arrival](CONNECTIONS, _TRANSIT_MS, self._now_ms)
-        self._newest_ms = 0
-        """When the newest stored update was sent."""
         self._contact_ms = 0
-        """When an update was last stored, or none was pending."""
-        self._saved_ms = 0
-        self._is_flowing = False
+        """When the current silence began."""
+        self._silences: list[_Silence] = []
+        """The earlier silences that the time still waits for, oldest first."""
+        self._has_pending = False
         self._error_date: datetime | None = None
-        self._backoff_ends_ms = 0
-
-    def _now_ms(self) -> int:
-        return self._services.clock.now_ms()
+        self._failed_ms = 0
+        """When this process last learned of a failed post."""
+        self._postponed_ms = 0
+        self._stored_ms = 0
+        self._late_chats = TTLCache[int, None](CONNECTIONS, _TRANSIT_MS, self._clock.now_ms)
+        self._newest_ms = 0
+        """When the newest stored message was sent."""
+        self._reached_ms = 0
+        """The time that applies once no silence is waited for."""
+        self._saved_ms = 0
 
     @property
     def _time_ms(self) -> int:
         return self._stream.position.time_ms
 
     @property
-    def _is_prompt(self) -> bool:
-        """Whether a recent check has found that new updates are posted immediately."""
-        max_age_ms = CHECK_S * 1_000 + 2 * _TRANSIT_MS
-        return self._is_flowing and self._now_ms() - self._time_ms <= max_age_ms
+    def _is_congested(self) -> bool:
+        """Whether late chats occupy all connections, which are then given out in order of date."""
+        return len(self._late_chats) >= CONNECTIONS
+
+    @property
+    def _is_postponing(self) -> bool:
+        """Whether our own servers have an outage. Posts that don't need them still get through."""
+        return self._clock.now_ms() < self._postponed_ms + _TRANSIT_MS
 
     async def record_status(self, info: WebhookInfo, asked_ms: int) -> None:
-        """Advance the common watermark as far as the response to ``getWebhookInfo`` allows."""
-        pending = info.pending_update_count
-        if pending >= NEARLY_FULL:
+        """Stop waiting if ``getWebhookInfo`` shows that there is nothing to retry.
+
+        Raises:
+            REDIS_ERRORS: If Redis is unavailable.
+        """
+        if info.pending_update_count >= NEARLY_FULL:
             self._stream.lost_presses.restart_all_drafts()
-        self._record_error(info.last_error_date)
-        was_flowing = self._is_flowing
-        self._is_flowing = False
-        if not pending:
-            await self._notice_silence()
-            self._contact_ms = asked_ms
-            self._backoff_ends_ms = 0
-            self._arrivals.clear()
-            self._is_flowing = True
-            self._advance(asked_ms, is_caught_up=True)
-        elif self._arrivals and asked_ms >= self._backoff_ends_ms:
-            self._is_flowing = pending <= CONNECTIONS or len(self._arrivals) < CONNECTIONS
-            # Sources that wait for a connection get it in the order of their dates. The last ones
-            # may still be on their way when the wait has just ended.
-            reached_ms = asked_ms if was_flowing and self._is_flowing else self._newest_ms
-            self._advance(reached_ms - _TRANSIT_MS, is_caught_up=False)
+        self._has_pending = bool(info.pending_update_count)
+        if info.last_error_date not in {None, self._error_date}:
+            self._failed_ms = self._clock.now_ms()  # Telegram's clock may differ from ours
+        self._error_date = info.last_error_date
+        if self._has_pending:
+            self._silences = [each for each in self._silences if self._needs_wait(each, asked_ms)]
+        else:
+            await self._notice_long_silence()
+            self._silences = [each for each in self._silences if each.end_ms > asked_ms]
+            self._contact_ms = max(self._contact_ms, asked_ms)
+            self._set_time(asked_ms, is_caught_up=True)
+        self._advance(_IDLE_SAVE_MS)
 
-    def _record_error(self, error_date: datetime | None) -> None:
-        """Telegram doesn't say whose post has failed, so all chats wait until it is retried."""
-        if error_date is None:  # deleting the webhook has reset the backoff
-            self._backoff_ends_ms = 0
-        elif error_date != self._error_date:
-            now_ms = self._now_ms()
-            backoff_ms = min(now_ms - self._time_ms, _MAX_BACKOFF_MS)
-            self._backoff_ends_ms = now_ms + backoff_ms + _TRANSIT_MS
-        self._error_date = error_date
+    def _needs_wait(self, silence: _Silence, asked_ms: int) -> bool:
+        """Return whether a post may have failed in a silence, or may still be on its way."""
+        return self._failed_ms >= silence.start_ms or asked_ms < silence.end_ms + _TRANSIT_MS
 
-    def _advance(self, time_ms: int, *, is_caught_up: bool) -> None:
-        time_ms = max(time_ms, self._time_ms)
-        self._stream.position = self._stream.position._replace(time_ms=time_ms)
-        self._watermark.record(time_ms, is_caught_up=is_caught_up)
-
-    async def _notice_silence(self) -> None:
-        """Assume that presses were lost if no process has got through to Telegram for long."""
-        lost_before_ms = self._now_ms() - _MAX_BACKOFF_MS
-        if self._contact_ms <= lost_before_ms:
-            await self._stream.load()
-            if self._time_ms <= lost_before_ms:
-                self._stream.lost_presses.restart_all_drafts()
+    async def _notice_long_silence(self) -> None:
+        """Adopt the time of other processes. If they had no contact either, presses may be lost."""
+        now_ms = self._clock.now_ms()
+        if max(self._contact_ms, self._stored_ms) >= now_ms - _IDLE_SILENCE_MS:
+            return
+        await self._stream.load()
+        self._contact_ms = max(self._contact_ms, self._time_ms)
+        if max(self._contact_ms, self._stored_ms) <= now_ms - _MAX_BACKOFF_MS:
+            self._stream.lost_presses.restart_all_drafts()
 
     async def mark_presses(self, updates: Sequence[Json]) -> None:
         """Add the send time and the last loss to the presses among sanitized updates.
@@ -123,54 +135,73 @@ class WebhookTime:
         Raises:
             REDIS_ERRORS: If Redis is unavailable.
         """
-        await self._notice_silence()
-        now_ms = self._now_ms()
-        common_ms = now_ms if self._is_prompt else self._time_ms
+        await self._notice_long_silence()
+        now_ms = self._clock.now_ms()
         for update in updates:
             if press := update.get("callback_query"):
                 self._stream.lost_presses.mark([update], [update])
-                previous = self._arrivals.get(_find_source(update))
-                sent_ms = (previous and previous.sent_ms) or common_ms
-                mark_if_late(press, max(sent_ms, now_ms - PRESS_LIFETIME_MS), now_ms)
+                if self._is_congested or self._suspects_outage(now_ms):
+                    mark_if_late(press, max(self._time_ms, now_ms - PRESS_LIFETIME_MS), now_ms)
+
+    def _suspects_outage(self, now_ms: int) -> bool:
+        min_length_ms = _MIN_BACKOFF_MS if self._has_pending else _IDLE_SILENCE_MS
+        return any(each.length_ms >= min_length_ms for each in self._list_silences(now_ms))
+
+    def _list_silences(self, now_ms: int) -> list[_Silence]:
+        """Return the silences that the time waits for, if a post gets through now."""
+        silences = [each for each in self._silences if each.retried_ms > now_ms]
+        if now_ms - self._contact_ms >= _MIN_BACKOFF_MS:
+            silences.append(_Silence(self._contact_ms, now_ms))
+        return silences
 
     def record_postponed(self) -> None:
-        """Stop the time, because Telegram must redeliver updates."""
-        self._is_flowing = False
+        """Record that Telegram must redeliver updates."""
+        self._postponed_ms = self._clock.now_ms()
+        self._has_pending = True
+
+    async def record_dropped(self) -> None:
+        """Record that the post of a blocked group got through.
+
+        Raises:
+            REDIS_ERRORS: If Redis is unavailable.
+        """
+        if not self._is_postponing:
+            await self._notice_long_silence()
+            self._follow_post()
 
     def record_stored(self, updates: Sequence[Json]) -> None:
-        """Give a chat its own watermark, unless the common one is right for it. Doesn't block."""
-        now_ms = self._now_ms()
+        """Record that posts got through, and give late chats their own time. Doesn't block."""
+        now_ms = self._clock.now_ms()
+        self._stored_ms = now_ms
+        for update in updates:
+            if message := update.get("message"):
+                sent_ms = UpdateMetadata.read(message).sent_ms
+                self._newest_ms = max(self._newest_ms, sent_ms or now_ms)
+                if sent_ms and (location := locate_update(update)):
+                    tg_chat_id, _thread_id = location
+                    self._late_chats[tg_chat_id] = None
+                    saving = save_chat_watermark(self._services, tg_chat_id, sent_ms)
+                    self._services.background.spawn(saving)
+        if not self._is_postponing:
+            self._follow_post()
+
+    def _follow_post(self) -> None:
+        now_ms = self._clock.now_ms()
+        self._silences = self._list_silences(now_ms)
         self._contact_ms = now_ms
-        if self._saved_ms != self._time_ms:  # only with traffic, so an idle bot spares the disk
+        self._reached_ms = self._newest_ms if self._is_congested else now_ms
+        self._advance(_BUSY_SAVE_MS)
+
+    def _advance(self, save_interval_ms: int) -> None:
+        """Move the time to the last post, but not past a silence that is still waited for."""
+        now_ms = self._clock.now_ms()
+        starts_ms = [each.start_ms for each in self._silences if each.retried_ms > now_ms]
+        self._set_time(min([self._reached_ms, *starts_ms]) - _TRANSIT_MS, is_caught_up=False)
+        if self._time_ms >= self._saved_ms + save_interval_ms:
             self._saved_ms = self._time_ms
             self._stream.save()
-        tg_chat_ids = set()
-        for update in updates:
-            tg_chat_id, _thread_id = locate_update(update) or (0, 0)
-            content = update.get("message") or update.get("callback_query", {})
-            sent_ms = UpdateMetadata.read(content).sent_ms
-            self._arrivals[_find_source(update)] = _Arrival(tg_chat_id, sent_ms)
-            if not content:
-                continue
-            self._newest_ms = max(self._newest_ms, sent_ms or now_ms)
-            if sent_ms or not self._is_prompt:
-                tg_chat_ids.add(tg_chat_id)
-        for tg_chat_id in tg_chat_ids:
-            saving = save_chat_watermark(self._services, tg_chat_id, self._find_time(tg_chat_id))
-            self._services.background.spawn(saving)
 
-    def _find_time(self, tg_chat_id: int) -> int:
-        """Return the stream time of a chat, which is that of its slowest source."""
-        now_ms = self._now_ms()
-        in_chat = [each for each in self._arrivals.values() if each.tg_chat_id == tg_chat_id]
-        times_ms = [each.sent_ms or now_ms for each in in_chat]
-        if not self._is_flowing:  # a press of this chat may still be waiting for its retry
-            times_ms.append(max(self._time_ms, now_ms - PRESS_LIFETIME_MS))
-        return min(times_ms, default=now_ms)
-
-
-def _find_source(update: Json) -> _Source:
-    if press := update.get("callback_query"):
-        return "presses", press["from"].get("id", 0)
-    tg_chat_id, _thread_id = locate_update(update) or (0, 0)
-    return "messages" if "message" in update else "members", tg_chat_id
+    def _set_time(self, time_ms: int, *, is_caught_up: bool) -> None:
+        if time_ms > self._time_ms:
+            self._stream.position = self._stream.position._replace(time_ms=time_ms)
+        self._watermark.record(self._time_ms, is_caught_up=is_caught_up)
