@@ -31,7 +31,7 @@ from bot.web.app import build_app
 from bot.web.console.app import Console
 from bot.web.miniapp.app import MiniApp
 from bot.web.miniapp.telegram_access import TelegramAccess
-from bot.web.server import serve
+from bot.web.server import hold_requests, serve
 from engine.service.core.context import Services
 from engine.service.core.heartbeat import ProcessEvent
 from engine.service.core.purge import Purger
@@ -95,11 +95,16 @@ class Components:
             self._miniapp = miniapp.app
             self._public_url = PublicUrlMonitor(services.redis, settings.public_url)
             self.parts += [miniapp, self._public_url]
+        receiver: Webhook | Poller
         if self._webhook is not None and settings.update_mode == "webhook":
-            self.parts.append(self._webhook)
+            receiver = self._webhook
         else:
             self._poller = Poller(settings, services, client.bot, self.inbox, update_mode)
-            self.parts.append(self._poller)
+            receiver = self._poller
+        self.parts.append(receiver)
+        if self._miniapp is not None:
+            # A code that was typed during a restart must not lose to a copy from the Mini App.
+            self._miniapp = hold_requests(self._miniapp, "/page/guess", receiver.backlog_read)
         is_flooding = self._poller.is_flooding if self._poller else lambda _: False
         self._updates = UpdateWorker(services, client, self._router, is_flooding)
         leaver = GroupLeaver(services, client.bot, self.inbox.blocklist)

@@ -20,11 +20,13 @@ class Watermark:
     """Advances the watermark for a process that receives updates.
 
     Attributes:
+        time_ms: The watermark that this process last recorded, or 0.
         caught_up_ms: When this process last found no update pending, or 0.
     """
 
     def __init__(self, services: Services) -> None:
         self._services = services
+        self.time_ms = 0
         self.caught_up_ms = 0
         self._saved_ms = 0
 
@@ -37,6 +39,7 @@ class Watermark:
 
         Set ``is_caught_up`` if Telegram held no others at that time.
         """
+        self.time_ms = at_ms
         if is_caught_up:
             self.caught_up_ms = at_ms
         if abs(at_ms - self._saved_ms) >= _SAVE_INTERVAL_MS:

@@ -61,7 +61,8 @@ class Poller:
     Telegram allows one poller per token, so ``PollerElection`` decides which process may poll.
 
     ``last_poll_ms`` is the monotonic time when a poll last succeeded or was postponed because of
-    the inbox. It is None before the first poll.
+    the inbox. It is None before the first poll. ``backlog_read`` is set once the updates from
+    before startup are in their queues, or as soon as an attempt to poll brings none of them.
     """
 
     def __init__(
@@ -79,7 +80,9 @@ class Poller:
         self._offset: int | None = None
         self._requested_offset: int | None = None
         self._attempt_started_ms: int | None = None
+        self._started_ms = self._clock.now_ms()
         self.last_poll_ms: int | None = None
+        self.backlog_read: Final = asyncio.Event()
 
     @property
     def is_standby(self) -> bool:
@@ -107,8 +110,11 @@ class Poller:
         if stop.is_set():
             return
         self._attempt_started_ms = monotonic_ms()
+        has_backlog = False
         try:
-            await self._poll(stop)
+            poll = await self._poll(stop)
+            if poll is not None and not self.backlog_read.is_set():
+                has_backlog = await self._check_backlog(poll)
         except InvalidToken, EndPointNotFound:
             raise UnknownTokenError from None
         except Conflict as error:
@@ -119,17 +125,29 @@ class Poller:
             raise
         finally:
             self._attempt_started_ms = None
+            if not has_backlog:
+                self.backlog_read.set()
 
-    async def _poll(self, stop: asyncio.Event) -> None:
-        """Fetch and store one batch, if the inbox has capacity and this process is the leader."""
+    async def _check_backlog(self, poll: Poll) -> bool:
+        """Return whether updates from before startup may be pending. If not, route the last."""
+        if poll.is_full and self._inbox.watermark.time_ms < self._started_ms:
+            return True
+        await self._inbox.recover()
+        return False
+
+    async def _poll(self, stop: asyncio.Event) -> Poll | None:
+        """Fetch and store one batch, if the inbox has capacity and this process is the leader.
+
+        Return None if nothing was stored.
+        """
         if not await self._is_ready(stop) or not await self._lead(stop):
-            return
+            return None
         asked_ms = self._clock.now_ms()
         batch = await self._fetch(self._size.limit, stop)
         if batch is None:
-            return
+            return None
         if not await self._lead(stop):  # Telegram delivers these updates to the new leader too
-            return
+            return None
         now_ms = self._clock.now_ms()
         answered_ms = min(now_ms, asked_ms + _POLL_S * 1_000)  # this process may have stalled since
         updates = batch.updates
@@ -142,6 +160,8 @@ class Poller:
             self._services.background.spawn(self._count_backlog(updates[0]["update_id"]))
         if not await self._store(admitted, poll):
             await self._postpone(stop)
+            return None
+        return poll
 
     async def _count_backlog(self, oldest_id: int) -> None:
         """Ask Telegram how many updates it holds. ``oldest_id`` is the first unacknowledged one."""

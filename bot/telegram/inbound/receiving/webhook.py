@@ -47,6 +47,8 @@ class Webhook:
     Attributes:
         problem: The reason why Telegram can't deliver updates, or None if the webhook is healthy.
         accepted: An event that is set once Telegram has accepted the webhook.
+        backlog_read: An event that is set after the first check, or after the second if posts had
+            failed before startup. Telegram has normally repeated them by then.
     """
 
     def __init__(
@@ -64,6 +66,7 @@ class Webhook:
         self._arrived_at = 0.0  # Unix time of the last update
         self.problem: str | None = "is not set yet"
         self.accepted = asyncio.Event()
+        self.backlog_read: Final = asyncio.Event()
 
     def has_secret(self, request: Request) -> bool:
         """Return whether a request comes from Telegram. This doesn't read its body."""
@@ -119,10 +122,20 @@ class Webhook:
     async def _check_with_retries(self, stop: asyncio.Event) -> bool:
         """Return whether to check again soon, because deadlines may wait for pending updates."""
         retry = retry_telegram("webhook_failed", stop)
-        await retry(attempt_call, self._check, stop)
+        await retry(attempt_call, self._attempt_check, stop)
         return bool(self._record.pending_at_telegram)
 
-    async def _check(self) -> None:
+    async def _attempt_check(self) -> None:
+        is_starting = self._update_mode.is_starting
+        has_backlog = False
+        try:
+            info = await self._check()
+            has_backlog = is_starting and self._has_failed_posts(info)
+        finally:
+            if not has_backlog:
+                self.backlog_read.set()
+
+    async def _check(self) -> WebhookInfo:
         """Register the webhook if needed, and record pending updates and delivery errors."""
         await self._update_mode.renew_lease()
         asked_ms = self._services.clock.now_ms()
@@ -137,10 +150,14 @@ class Webhook:
         if needs_change:
             self._update_mode.record_change()
         await self._time.record_status(info, asked_ms)
+        return info
+
+    def _has_failed_posts(self, info: WebhookInfo) -> bool:
+        return info.url == self._url and bool(info.pending_update_count and info.last_error_date)
 
     async def _start(self, info: WebhookInfo) -> None:
         """Set the webhook at startup, even if it is already set: the secret may have changed."""
-        if info.url == self._url and info.pending_update_count and info.last_error_date:
+        if self._has_failed_posts(info):
             # Repeating setWebhook doesn't reset Telegram's backoff of up to two minutes. Deleting
             # the webhook does, and pending updates are preserved. The backoff is per chat, so a
             # delivery from another chat doesn't show that it has ended.

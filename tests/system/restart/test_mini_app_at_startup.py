@@ -1,0 +1,90 @@
+"""A guess from the Mini App waits for the updates that were sent while the bot was down."""
+
+from contextlib import suppress
+
+import httpx
+import pytest
+
+from engine.game.model import Round
+from engine.service.core.context import Services
+from testbed.fake_telegram import Chat, Fault, User
+from testbed.fake_telegram.chats import Member
+from testbed.http_client import open_http
+from testbed.miniapp import MiniAppClient
+from testbed.room import Room
+from testbed.waiting import wait_until
+from tests.bot.running import RunBot, choose_public_address
+from tests.bot.telegram.links import launch_data, read_link
+
+
+async def open_round(services: Services, group: Chat, run_bot: RunBot, **address: str) -> Round:
+    group.telegram.has_mini_app = group.telegram.limits.is_unlimited = True
+    async with run_bot(**address):
+        await group.send(group.owner, "/newgame")
+        await group.wait_for("Round 1")
+    return await Room(services, group.id).round()
+
+
+async def send_code(public_url: str, group: Chat, user: User, round_: Round) -> None:
+    """Send a guess from the Mini App as soon as the port opens."""
+    group.members[user.id] = Member(user, is_seen=True)
+    start = await read_link(group)
+    async with open_http(base_url=public_url, params={"start": start}) as http:
+        http.headers["authorization"] = f"tma {launch_data(group.telegram, user)}"
+
+        async def post_guess() -> httpx.Response | None:
+            with suppress(httpx.ConnectError):
+                return await MiniAppClient(http).post("guess", round=round_.id, guess=round_.secret)
+            return None
+
+        await wait_until(post_guess, "the port is open")
+
+
+@pytest.mark.capacity(poll_size=2, large_batch=1)
+@pytest.mark.parametrize(
+    ("update_mode", "slow_method"),
+    [("polling", "getUpdates"), pytest.param("webhook", "deleteWebhook", marks=pytest.mark.slow)],
+)
+async def test_code_typed_during_a_restart_beats_a_copy_from_the_mini_app(
+    services: Services,
+    group: Chat,
+    run_bot: RunBot,
+    ana: User,
+    ben: User,
+    *,
+    update_mode: str,
+    slow_method: str,
+) -> None:
+    telegram = group.telegram
+    telegram.webhook_backoffs_s = [600]
+    address = choose_public_address(update_mode)
+    round_ = await open_round(services, group, run_bot, **address)
+    room = Room(services, group.id)
+    for text in [*["Hello"] * 4, await room.secret()]:
+        await group.send(ana, text)
+    if webhook := telegram.updates.webhook:
+        await wait_until(lambda: webhook.last_error, "a post has failed")
+    telegram.faults.append(Fault(slow_method, times=4, delay_ms=300))
+    async with run_bot(**address):
+        await send_code(address["public_url"], group, ben, round_)
+        assert "Ana" in (await group.wait_for("cracked it")).text
+
+
+@pytest.mark.parametrize(
+    ("update_mode", "failing_method"), [("polling", "getUpdates"), ("webhook", "setWebhook")]
+)
+async def test_mini_app_works_although_no_update_can_be_received_after_a_restart(
+    services: Services,
+    group: Chat,
+    run_bot: RunBot,
+    ben: User,
+    *,
+    update_mode: str,
+    failing_method: str,
+) -> None:
+    address = choose_public_address(update_mode)
+    round_ = await open_round(services, group, run_bot, **address)
+    group.telegram.faults.append(Fault(failing_method, times=1_000, status=500))
+    async with run_bot(**address):
+        await send_code(address["public_url"], group, ben, round_)
+        assert "Ben" in (await group.wait_for("cracked it")).text
