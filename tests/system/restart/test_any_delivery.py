@@ -13,6 +13,7 @@ from bot.settings import Settings
 from engine.service.core.capacity import DEFAULT_CAPACITY
 from tests.system.restart.evening import CAPS, PEOPLE, ChatKind, Evening, Setup, StartEvening, Step
 from tests.system.restart.model import list_possible_winners
+from tests.system.restart.posting import Conditions, Outage, Poster
 from tests.system.restart.stepped_bot import UpdateMode
 
 pytestmark = [
@@ -217,3 +218,63 @@ async def test_first_code_wins_under_any_limits(
     await bot.finish()
     player_cap = setup.tiny.get("player_cap", Settings.model_construct().player_cap)
     assert await evening.read_first_winner() in list_possible_winners(events, player_cap)
+
+
+# By webhook, a code in time wins, and the round ends in time, whatever fails.
+
+_START_S: Final = -25
+_WAYS: Final = st.sampled_from(["type code", "tap code"])
+
+
+@st.composite
+def draw_conditions(draw: st.DrawFn) -> Conditions:
+    talk_every_s = draw(st.sampled_from([1, 1, 1, 5, 15]))
+    outages = []
+    free_s = _START_S + 1
+    for _ in range(draw(st.sampled_from([0, 1, 1, 2]))):
+        start_s = free_s + draw(st.integers(0, 30))
+        length_s = draw(st.sampled_from([1, 2, 3, 5, 7, 10, 15, 33, 65, 130]))
+        outages.append(Outage(start_s, length_s, is_crash=draw(st.booleans())))
+        free_s = outages[-1].end_s + talk_every_s + 1
+    is_troubled = st.sampled_from([False, False, True])
+    return Conditions(
+        tuple(outages),
+        talk_every_s,
+        fail_every_s=draw(st.sampled_from([0, 0, 1, 5])),
+        refuses_a_chat=draw(is_troubled),
+        status_fails=draw(is_troubled),
+        has_tapper=draw(is_troubled),
+    )
+
+
+@settings(_SETTINGS)
+@given(
+    conditions=draw_conditions(),
+    sent_s=st.integers(-20, 0) | st.integers(1, 8),
+    way=_WAYS,
+    late_way=_WAYS,
+)
+async def test_webhook_waits_for_a_code_in_time_and_no_longer_than_stated(
+    start_evening: StartEvening, *, conditions: Conditions, sent_s: int, way: str, late_way: str
+) -> None:
+    evening = await start_evening(Setup("group", {}), "webhook")
+    poster = Poster(evening, conditions)
+    await poster.start(_START_S)
+    await poster.run_until(sent_s)
+    first_id = evening.bot.telegram.updates.next_id
+    await evening.do("Member", way)
+    code_ids = range(first_id, evening.bot.telegram.updates.next_id)
+    latest_end_s = conditions.find_latest_end_s()
+    while poster.now_s <= latest_end_s and not await evening.room.is_over():
+        await poster.run_until(poster.now_s + 1)
+    has_ended_in_time = await evening.room.is_over()
+    await evening.do("Admin", late_way)
+    await evening.bot.finish()
+
+    winners = {"Member"} if sent_s <= 0 else {None}
+    if sent_s > 0 and way == "tap code":  # Exception: a press has no date.
+        winners.add("Member")
+    if poster.lost_ids.intersection(code_ids):  # Exception: the bot waits for one retry.
+        winners.add(None)
+    assert await evening.read_first_winner() in winners
+    assert has_ended_in_time
