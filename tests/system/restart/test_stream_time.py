@@ -3,6 +3,7 @@
 import pytest
 from sqlalchemy import select
 
+from engine import redis_keys
 from engine.game.model import ChatLocation
 from engine.service.operators.blocks import set_block
 from engine.store.tables import guesses
@@ -168,6 +169,26 @@ async def test_silence_in_which_no_post_has_failed_is_not_waited_for(
     poster = Poster(evening, Conditions(talk_every_s=10, refuses_a_chat=True))
     await poster.start(-40)  # the retries fail 10 s before the deadline, and 22 s after it
     await poster.run_until(18)
+    assert await evening.room.is_over()
+
+
+async def test_restart_of_a_busy_bot_does_not_wait_for_the_backoff_that_it_has_reset(
+    start_evening: StartEvening,
+) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    poster = Poster(evening, Conditions((Outage(-10, 12, is_crash=True),)))
+    await poster.start(-12)
+    await poster.run_until(8)
+    assert await evening.room.is_over()
+
+
+async def test_first_start_of_a_busy_webhook_is_no_outage(start_evening: StartEvening) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    await evening.bot.services.redis.delete(redis_keys.LAST_UPDATE)
+    await evening.do("Member", *["talk elsewhere"] * 10)
+    evening.pass_time(600)
+    await evening.bot.restart()
+    await crawl(evening, 6)
     assert await evening.room.is_over()
 
 

@@ -70,7 +70,7 @@ class WebhookTime:
         self._has_pending = False
         self._error_date: datetime | None = None
         self._failed_ms = 0
-        """When this process last learned of a failed post."""
+        """When this process last learned of a failed post, or 0."""
         self._postponed_ms = 0
         self._stored_ms = 0
         self._late_chats = TTLCache[int, None](CONNECTIONS, _TRANSIT_MS, self._clock.now_ms)
@@ -103,9 +103,7 @@ class WebhookTime:
         if info.pending_update_count >= NEARLY_FULL:
             self._stream.lost_presses.restart_all_drafts()
         self._has_pending = bool(info.pending_update_count)
-        if info.last_error_date not in {None, self._error_date}:
-            self._failed_ms = self._clock.now_ms()  # Telegram's clock may differ from ours
-        self._error_date = info.last_error_date
+        self._record_error(info)
         if self._has_pending:
             self._silences = [each for each in self._silences if self._needs_wait(each, asked_ms)]
         else:
@@ -115,9 +113,16 @@ class WebhookTime:
             self._set_time(asked_ms, is_caught_up=True)
         self._advance(_IDLE_SAVE_MS)
 
+    def _record_error(self, info: WebhookInfo) -> None:
+        if info.last_error_date not in {None, self._error_date}:
+            self._failed_ms = self._clock.now_ms()  # Telegram's clock may differ from ours
+        elif info.last_error_date is None and info.pending_update_count <= CONNECTIONS:
+            self._failed_ms = 0  # a restart has reset the backoff, and its backlog has arrived
+        self._error_date = info.last_error_date
+
     def _needs_wait(self, silence: _Silence, asked_ms: int) -> bool:
         """Return whether a post may have failed in a silence, or may still be on its way."""
-        return self._failed_ms >= silence.start_ms or asked_ms < silence.end_ms + _TRANSIT_MS
+        return self._failed_ms > silence.start_ms or asked_ms < silence.end_ms + _TRANSIT_MS
 
     async def _notice_long_silence(self) -> None:
         """Adopt the time of other processes. If they had no contact either, presses may be lost."""
