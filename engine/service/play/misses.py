@@ -18,6 +18,8 @@ from engine.service.play.validation import ValidGuess
 from engine.store import guesses, players
 
 _TTL_S: Final = 3_600
+_RECORD_REFUSED: Final = read_script("engine.service", "record_refused")
+"""Read on import, because an upgrade may replace the file of a running process."""
 
 
 async def record_refused(services: Services, refused: Iterable[ValidGuess]) -> None:
@@ -35,8 +37,7 @@ async def _record_in_round(services: Services, refused: Iterable[ValidGuess]) ->
     for guess in refused:
         keys.append(redis_keys.refused_guesses(guess.round.id, guess.account.tg_user_id))
         values += [guess.request.received_ms or services.clock.now_ms(), " ".join(guess.emoji_ids)]
-    record = services.redis.register_script(read_script("engine.service", "record_refused"))
-    await record(keys, values)
+    await services.redis.register_script(_RECORD_REFUSED)(keys, values)
 
 
 async def count_misses(work: UnitOfWork, code: guesses.GuessRecord, received_ms: int) -> int:
