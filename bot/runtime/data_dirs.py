@@ -13,7 +13,7 @@ from pathlib import Path
 from platformdirs import user_state_path
 
 from bot.errors import ExitCode, ProgramError
-from bot.runtime.startup import SQLITE_FILE, has_sqlite_game
+from bot.runtime.startup import SQLITE_FILE, find_sqlite_bot_id
 from bot.settings import Settings
 
 
@@ -27,10 +27,11 @@ async def claim_data_dir(settings: Settings, *, is_chosen: bool) -> None:
     if link is None or settings.database_url is not None:
         return
     here = settings.data_dir.absolute()
-    if os.access(link / SQLITE_FILE, os.R_OK):
+    is_readable = os.access(link / SQLITE_FILE, os.R_OK)
+    if is_readable and await find_sqlite_bot_id(link.readlink()) == settings.tg_bot_id:
         if is_chosen:
             return
-        if not await has_sqlite_game(here) and await has_sqlite_game(link.readlink()):
+        if not await find_sqlite_bot_id(here):
             raise ProgramError(_explain(link.readlink().parent, here.parent), ExitCode.USAGE)
     with suppress(OSError):  # the home directory may be read-only
         link.parent.mkdir(parents=True, exist_ok=True)

@@ -33,7 +33,9 @@ def start(tmp_path: Path, migrated_sqlite: str) -> Start:
         file = shutil.copy(migrated_sqlite, settings.data_dir / SQLITE_FILE)
         if is_accepted:
             with closing(sqlite3.connect(file)) as sqlite, sqlite:
-                sqlite.execute("INSERT INTO installation VALUES (true, 'ours', 4242)")
+                sqlite.execute(
+                    "INSERT INTO installation VALUES (true, 'ours', ?)", [settings.tg_bot_id]
+                )
 
     return start
 
@@ -89,6 +91,16 @@ async def test_directory_in_which_the_token_was_rejected_is_replaced(
     await start("second")
     with names(tmp_path / "second"):
         await start("first")
+
+
+async def test_directory_that_another_bot_has_taken_over_is_replaced(
+    start: Start, tmp_path: Path
+) -> None:
+    await start("first")
+    await start("first", telegram_token=SecretStr("7:other"))
+    await start("second")
+    with names(tmp_path / "second"):
+        await start("third")
 
 
 async def test_bot_starts_if_the_state_directory_cannot_be_created(
