@@ -172,13 +172,15 @@ async def test_silence_in_which_no_post_has_failed_is_not_waited_for(
     assert await evening.room.is_over()
 
 
-async def test_restart_of_a_busy_bot_does_not_wait_for_the_backoff_that_it_has_reset(
+async def test_restart_of_a_busy_bot_waits_as_long_as_it_was_down(
     start_evening: StartEvening,
 ) -> None:
     evening = await start_evening(GROUP, "webhook")
     poster = Poster(evening, Conditions((Outage(-10, 12, is_crash=True),)))
     await poster.start(-12)
     await poster.run_until(8)
+    assert not await evening.room.is_over(), "a player's presses arrive one at a time"
+    await poster.run_until(25)
     assert await evening.room.is_over()
 
 

@@ -116,8 +116,6 @@ class WebhookTime:
     def _record_error(self, info: WebhookInfo) -> None:
         if info.last_error_date not in {None, self._error_date}:
             self._failed_ms = self._clock.now_ms()  # Telegram's clock may differ from ours
-        elif info.last_error_date is None and info.pending_update_count <= CONNECTIONS:
-            self._failed_ms = 0  # a restart has reset the backoff, and its backlog has arrived
         self._error_date = info.last_error_date
 
     def _needs_wait(self, silence: _Silence, asked_ms: int) -> bool:
