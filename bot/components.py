@@ -31,7 +31,7 @@ from bot.web.app import build_app
 from bot.web.console.app import Console
 from bot.web.miniapp.app import MiniApp
 from bot.web.miniapp.telegram_access import TelegramAccess
-from bot.web.server import hold_requests, serve
+from bot.web.server import serve
 from engine.service.core.context import Services
 from engine.service.core.heartbeat import ProcessEvent
 from engine.service.core.purge import Purger
@@ -90,11 +90,6 @@ class Components:
             # A polling process accepts webhook requests too, because a load balancer sends it some
             # while the update mode is being changed.
             self._webhook = Webhook(settings, services, client.bot, self.inbox, update_mode)
-            access = TelegramAccess(services, client, settings.signing_key)
-            miniapp = MiniApp(services, GuessIntake(services), access, settings.signing_key)
-            self._miniapp = miniapp.app
-            self._public_url = PublicUrlMonitor(services.redis, settings.public_url)
-            self.parts += [miniapp, self._public_url]
         receiver: Webhook | Poller
         if self._webhook is not None and settings.update_mode == "webhook":
             receiver = self._webhook
@@ -102,9 +97,13 @@ class Components:
             self._poller = Poller(settings, services, client.bot, self.inbox, update_mode)
             receiver = self._poller
         self.parts.append(receiver)
-        if self._miniapp is not None:
-            # A code that was typed during a restart must not lose to a copy from the Mini App.
-            self._miniapp = hold_requests(self._miniapp, "/page/guess", receiver.backlog_read)
+        if settings.public_url:
+            access = TelegramAccess(services, client, settings.signing_key)
+            intake = GuessIntake(services, receiver.backlog_read)
+            miniapp = MiniApp(services, intake, access, settings.signing_key)
+            self._miniapp = miniapp.app
+            self._public_url = PublicUrlMonitor(services.redis, settings.public_url)
+            self.parts += [miniapp, self._public_url]
         is_flooding = self._poller.is_flooding if self._poller else lambda _: False
         self._updates = UpdateWorker(services, client, self._router, is_flooding)
         leaver = GroupLeaver(services, client.bot, self.inbox.blocklist)

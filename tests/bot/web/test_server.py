@@ -17,7 +17,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from bot.bodies import MAX_BODY_BYTES
-from bot.web.server import hold_requests, serve
+from bot.web.server import serve
 from testbed.http_client import open_http
 from testbed.waiting import TIMEOUT_S, wait_until
 
@@ -166,19 +166,3 @@ async def test_reset_connection_is_released_before_its_keep_alive_timeout() -> N
             return not cycles
 
         await wait_until(is_released, "the request is released", poll_ms=100)
-
-
-async def test_held_request_gets_503_if_the_event_stays_unset(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr("bot.web.server._HOLD_S", 0)
-    is_open = asyncio.Event()
-    app = hold_requests(Response(), "/guess", is_open)
-    async with (
-        serve("127.0.0.1:0", app) as port,
-        open_http(base_url=f"http://127.0.0.1:{port}") as http,
-    ):
-        assert (await http.post("/prefix/guess")).status_code == 503
-        assert (await http.post("/other")).status_code == 200
-        is_open.set()
-        assert (await http.post("/prefix/guess")).status_code == 200

@@ -1,5 +1,6 @@
-"""A guess from the Mini App waits for the updates that were sent while the bot was down."""
+"""A code from the Mini App waits briefly for the updates that were sent while the bot was down."""
 
+import asyncio
 from contextlib import suppress
 
 import httpx
@@ -7,14 +8,17 @@ import pytest
 
 from engine.game.model import Round
 from engine.service.core.context import Services
+from engine.service.core.requests import Outcome
+from engine.service.play import intake
 from testbed.fake_telegram import Chat, Fault, User
 from testbed.fake_telegram.chats import Member
 from testbed.http_client import open_http
 from testbed.miniapp import MiniAppClient
-from testbed.room import Room
+from testbed.room import BEN, Room
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot, choose_public_address
 from tests.bot.telegram.links import launch_data, read_link
+from tests.support.services import PassTime
 
 
 async def open_round(services: Services, group: Chat, run_bot: RunBot, **address: str) -> Round:
@@ -88,3 +92,26 @@ async def test_mini_app_works_although_no_update_can_be_received_after_a_restart
     async with run_bot(**address):
         await send_code(address["public_url"], group, ben, round_)
         assert "Ben" in (await group.wait_for("cracked it")).text
+
+
+@pytest.mark.parametrize(
+    ("is_right", "left_ms", "max_hold_ms"),
+    [(False, 500_000, 500_000), (True, 0, 500_000), (True, 500_000, 10)],
+)
+async def test_endless_backlog_holds_no_wrong_guess_and_makes_no_code_late(
+    room: Room,
+    pass_time: PassTime,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    is_right: bool,
+    left_ms: int,
+    max_hold_ms: int,
+) -> None:
+    monkeypatch.setattr(intake, "_MAX_HOLD_MS", max_hold_ms)
+    monkeypatch.setattr(intake, "_DEADLINE_MARGIN_MS", 60_000)
+    await room.post("/newgame")
+    round_ = await room.round()
+    pass_time(round_.deadline_ms - room.services.clock.now_ms() - 60_000 - left_ms)
+    guess = round_.secret if is_right else round_.secret[::-1]
+    submit = intake.GuessIntake(room.services, asyncio.Event()).submit_emoji_ids
+    assert await submit(room.press(BEN), round_.id, guess) is Outcome.ACCEPTED
