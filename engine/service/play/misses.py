@@ -6,11 +6,12 @@ Refused guesses therefore count too. Each counts once, because a player is told 
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from engine import redis_keys
 from engine.game.rules import MISS_LIMIT
+from engine.ids import RoomId
 from engine.lanes.server import read_script
 from engine.service.core.context import Services
 from engine.service.core.work import UnitOfWork
@@ -31,25 +32,28 @@ async def record_refused(services: Services, refused: Iterable[ValidGuess]) -> N
     await asyncio.gather(*(_record_in_round(services, each) for each in by_round.values()))
 
 
-async def _record_in_round(services: Services, refused: Iterable[ValidGuess]) -> None:
+async def _record_in_round(services: Services, refused: Sequence[ValidGuess]) -> None:
     keys = []
-    values: list[int | str] = [MISS_LIMIT, _TTL_S]
+    values: list[int | str] = [MISS_LIMIT, _TTL_S, refused[0].round.id]
     for guess in refused:
-        keys.append(redis_keys.refused_guesses(guess.round.id, guess.account.tg_user_id))
+        keys.append(redis_keys.refused_guesses(guess.room.id, guess.account.tg_user_id))
         values += [guess.request.received_ms or services.clock.now_ms(), " ".join(guess.emoji_ids)]
     await services.redis.register_script(_RECORD_REFUSED)(keys, values)
 
 
-async def count_misses(work: UnitOfWork, code: guesses.GuessRecord, received_ms: int) -> int:
+async def count_misses(
+    work: UnitOfWork, room_id: RoomId, code: guesses.GuessRecord, received_ms: int
+) -> int:
     """Count a player's wrong guesses up to the stored code, which arrived at ``received_ms``."""
     scored_count = await guesses.count_guesses_before(work.sql, code)
     account = await players.find_account(work.sql, code.player_id)
     if account is None:
         return scored_count
-    key = redis_keys.refused_guesses(code.round_id, account.tg_user_id)
+    key = redis_keys.refused_guesses(room_id, account.tg_user_id)
     members: Any = await work.services.redis.zrangebyscore(key, 0, received_ms)
-    if not members:
+    entries = [member.decode().split() for member in members]
+    refused = {tuple(emoji_ids) for round_id, *emoji_ids in entries if round_id == code.round_id}
+    if not refused:
         return scored_count
-    refused = {tuple(member.decode().split()) for member in members}
     scored = await guesses.list_best(work.sql, code.round_id, MISS_LIMIT, code.player_id)
     return scored_count + len(refused - {each.emoji_ids for each in scored})

@@ -179,7 +179,23 @@ async def test_refusals_of_others_and_after_the_code_cost_nothing(
     await room.post(await room.secret(), ANA)
     pass_time(1)
     await send_refused(room, wrong)
-    key = redis_keys.refused_guesses((await room.round()).id, ANA.tg_user_id)
+    key = redis_keys.refused_guesses((await room.round()).room_id, ANA.tg_user_id)
     assert await room.services.redis.zcard(key) == 50
     await score_all(room.services)
     assert await read_stars(room) == {"Ana": 3}
+
+
+@pytest.mark.parametrize("refused_now", [0, 1])
+async def test_refusals_of_an_earlier_round_cost_nothing_and_make_room(
+    room: Room, refused_now: int
+) -> None:
+    for count in (50, refused_now):
+        wrong = await list_wrong(room, count)
+        await fill_room(room)
+        await send_refused(room, wrong)
+        await room.post(await room.secret(), ANA)
+        await score_all(room.services)
+        await room.post("/newgame")
+    assert await read_stars(room) == {"Ana": 3}
+    key = redis_keys.refused_guesses((await room.round()).room_id, ANA.tg_user_id)
+    assert await room.services.redis.zcard(key) == (refused_now or 50)
