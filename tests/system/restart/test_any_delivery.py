@@ -274,6 +274,9 @@ async def test_webhook_waits_for_a_code_in_time_and_no_longer_than_stated(
     winners = {"Member"} if sent_s <= 0 else {None}
     if sent_s > 0 and way == "tap code":  # Exception: a press has no date.
         winners.add("Member")
+    is_delayed = any(it.start_s <= sent_s < it.end_s <= sent_s + 2 for it in conditions.outages)
+    if is_delayed and sent_s > -2:  # Exception: up to two seconds late, the arrival counts.
+        winners.add(None)
     if poster.lost_ids.intersection(code_ids):  # Exception: the bot waits for one retry.
         winners.add(None)
     assert await evening.read_first_winner() in winners
