@@ -18,7 +18,8 @@ from engine.store.statements import Connection
 from testbed.fake_telegram import Chat, Message, User
 from testbed.waiting import TIMEOUT_S, wait_until
 
-_BOARD_TITLE: Final = re.compile("🧩 .* · ")
+_BOARD_TITLE: Final = re.compile("(🧩 .*|🌙 Game night) · ")
+"""The board of a game night is recognized only in English."""
 
 
 async def start_round(

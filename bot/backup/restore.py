@@ -23,6 +23,7 @@ from engine.lanes import RedisClient, write_even_if_full
 from engine.service.core import outbox
 from engine.service.operators.actions import audit_queues
 from engine.service.operators.revocations import revoke_all_links
+from engine.service.play.game_nights import forget_past_nights
 from engine.service.workers.maintenance import Maintenance
 from engine.service.workers.restored_rounds import end_open_rounds
 from engine.store import totals
@@ -163,6 +164,7 @@ async def _finish(
             await deletions.repeat(services, deleted_ids)
             if backup.manifest.was_running:
                 count = await end_open_rounds(services)
+                await forget_past_nights(services)
                 await outbox.renew_boards(services)
                 typer.echo(f"Open rounds ended, because the bot was running: {count}.")
             await Maintenance(services).restore_messages_and_limits()

@@ -9,6 +9,13 @@ from zoneinfo import ZoneInfo
 
 from engine.game.days import load_zone
 
+ZONES_BY_ABBREVIATION: Final = {
+    **dict.fromkeys(("est", "edt"), "America/New_York"),
+    **dict.fromkeys(("cst", "cdt"), "America/Chicago"),
+    **dict.fromkeys(("mst", "mdt"), "America/Denver"),
+    **dict.fromkeys(("pst", "pdt"), "America/Los_Angeles"),
+}
+"""The zones that people probably mean. As IANA names, EST and MST never have summer time."""
 _DAY_MINUTES: Final = 24 * 60
 _UNLISTED_PREFIXES: Final = ("Antarctica/", "Europe/Simferopol")
 """Zones hidden from the menu (research stations, disputed territory). Users can still type them."""

@@ -1,14 +1,15 @@
 """Queries for the schedule of game nights. Its rows come last in the lock order."""
 
+from collections.abc import Collection
 from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 
 from engine.game.days import DAY_MS
-from engine.game.model import ChatLocation, Room
+from engine.game.model import Room
 from engine.game.nights import NightTime
 from engine.ids import ChatId
-from engine.store.statements import Connection, insert_rows, replace_conflicts
+from engine.store.statements import Connection, insert_rows, is_in, replace_conflicts
 from engine.store.tables import chats, game_nights
 
 _MAX_DELAY_MS: Final = 30 * 60_000
@@ -17,10 +18,11 @@ _HORIZON_MS: Final = 8 * DAY_MS
 
 
 class GameNight(NamedTuple):
-    """The schedule of a group, with the chat or topic in which its rounds start."""
+    """The schedule of a group, with the topic in which it was set."""
 
     chat_id: ChatId
-    location: ChatLocation
+    tg_chat_id: int
+    thread_id: int
     time: NightTime
     time_zone: str
     due_ms: int
@@ -40,9 +42,6 @@ class GameNight(NamedTuple):
 _SELECT: Final = sa.select(
     game_nights,
     chats.c.tg_chat_id,
-    chats.c.title,
-    chats.c.has_topics,
-    chats.c.only_thread_id,
     chats.c.time_zone,
 ).join(chats)
 _SELECT_OF_CHAT: Final = _SELECT.where(game_nights.c.chat_id == sa.bindparam("chat_id"))
@@ -51,7 +50,7 @@ _IS_DUE: Final = (game_nights.c.due_ms <= sa.bindparam("now_ms")) | (
     game_nights.c.due_ms > sa.bindparam("horizon_ms")
 )
 _SELECT_DUE: Final = (
-    _SELECT.where(_IS_DUE)
+    _SELECT.where(_IS_DUE, ~is_in(game_nights.c.chat_id, "skipped_ids"))
     .order_by(game_nights.c.due_ms)
     .limit(sa.bindparam("limit", type_=sa.Integer))
 )
@@ -59,13 +58,10 @@ _UPDATE: Final = sa.update(game_nights).where(game_nights.c.chat_id == sa.bindpa
 
 
 def _build_night(row: sa.Row[Any]) -> GameNight:
-    """Build a night. It follows the *Game topic* setting, as nobody could guess elsewhere."""
-    thread_id = 0
-    if row.has_topics:
-        thread_id = row.thread_id if row.only_thread_id is None else row.only_thread_id
-    location = ChatLocation(row.tg_chat_id, thread_id, row.title, has_topics=row.has_topics)
     time = NightTime(row.weekday, row.hour)
-    return GameNight(row.chat_id, location, time, row.time_zone, row.due_ms, row.idle_count)
+    return GameNight(
+        row.chat_id, row.tg_chat_id, row.thread_id, time, row.time_zone, row.due_ms, row.idle_count
+    )
 
 
 async def find(sql: Connection, chat_id: ChatId) -> GameNight | None:
@@ -80,9 +76,16 @@ async def lock(sql: Connection, chat_id: ChatId) -> GameNight | None:
     return None if row is None else _build_night(row)
 
 
-async def find_due(sql: Connection, now_ms: int, limit: int) -> list[GameNight]:
+async def find_due(
+    sql: Connection, now_ms: int, limit: int, skipped_ids: Collection[ChatId] = ()
+) -> list[GameNight]:
     """Find the nights that must be started or skipped, the most overdue first."""
-    parameters = {"now_ms": now_ms, "horizon_ms": now_ms + _HORIZON_MS, "limit": limit}
+    parameters: dict[str, object] = {
+        "now_ms": now_ms,
+        "horizon_ms": now_ms + _HORIZON_MS,
+        "limit": limit,
+    }
+    parameters |= {"skipped_ids": list(skipped_ids)}
     return [_build_night(row) for row in await sql.execute(_SELECT_DUE, parameters)]
 
 

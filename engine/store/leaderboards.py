@@ -9,12 +9,12 @@ import sqlalchemy as sa
 
 from engine.game.days import local_week_of, week_of
 from engine.game.messages import Winner
-from engine.game.model import Round
+from engine.game.model import NO_NAME, Round
 from engine.game.rules import count_daily_stars
 from engine.ids import ChatId, PlayerId
 from engine.store import bans, daily
 from engine.store.statements import Connection, Insert, Insertion, insert_rows, is_in
-from engine.store.tables import chats, leaderboards, players
+from engine.store.tables import chats, daily_members, leaderboards, players
 
 # Week numbers count from 1970, so 0 and -1 are free to use as sentinels for all-time totals.
 ALL_TIME: Final = 0
@@ -68,8 +68,17 @@ _TIED: Final = _ENTRIES.with_only_columns(sa.func.count()).where(
     leaderboards.c.stars == _SHOWN.c.stars, _IS_VISIBLE
 )
 _NAME: Final = sa.select(players.c.name).where(players.c.id == _SHOWN.c.player_id)
+_IS_DOUBTED: Final = sa.exists().where(
+    daily_members.c.chat_id == sa.bindparam("chat_id"),
+    daily_members.c.player_id == _SHOWN.c.player_id,
+    daily.IS_DOUBTED,
+)
 _SELECT_WINNERS: Final = sa.select(
-    _AHEAD.label("ahead"), _TIED.label("tied"), _NAME.label("name"), _SHOWN
+    _AHEAD.label("ahead"),
+    _TIED.label("tied"),
+    _NAME.label("name"),
+    _IS_DOUBTED.label("is_doubted"),
+    _SHOWN,
 ).order_by(_SHOWN.c.stars.desc(), _SHOWN.c.player_id)
 
 
@@ -78,7 +87,8 @@ async def list_winners(
 ) -> tuple[Winner, ...]:
     """List the ``limit`` players with the most stars in a week, plus the requesting player.
 
-    Other players who are ignored, muted or have left the chat are excluded from the ranking.
+    Other players who are ignored, muted or have left the chat are excluded from the ranking. Those
+    who may have left unnoticed are listed without their name.
     """
     table = {"chat_id": chat_id, "week": week}
     leaders = await sql.execute(_CHECKED, table)
@@ -86,7 +96,10 @@ async def list_winners(
     hidden_ids = await bans.find_banned(sql, chat_id, others)
     shown = {"player_id": requester_id, "hidden_ids": list(hidden_ids), "limit": limit}
     rows = (await sql.execute(_SELECT_WINNERS, table | shown)).all()
-    winners = [Winner(row.ahead + 1, row.name, row.stars, player_id=row.player_id) for row in rows]
+    winners = []
+    for row in rows:
+        name = NO_NAME if row.is_doubted and row.player_id != requester_id else row.name
+        winners.append(Winner(row.ahead + 1, name, row.stars, player_id=row.player_id))
     if len(rows) >= limit:
         last_leader = rows[limit - 1]
         listed = sum(row.stars >= last_leader.stars for row in rows)

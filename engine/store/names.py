@@ -5,10 +5,9 @@ from typing import Final
 
 import sqlalchemy as sa
 
-from engine.game.model import Ban
+from engine.game.model import NO_NAME, Ban
 from engine.ids import PlayerId, RoundId
 from engine.store.bans import hash_account
-from engine.store.privacy import NO_NAME
 from engine.store.statements import Connection, is_in
 from engine.store.tables import bans, players, rooms, rounds, standings
 

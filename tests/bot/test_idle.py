@@ -47,5 +47,5 @@ async def test_idle_bot_makes_few_sql_queries_and_redis_writes(
         minute.begin.set()
         await wait_until(minute.is_over, "all loops have run for a minute")
         commands = await redis.info("commandstats")
-        assert 120 < len(statements) <= 345  # rounds and pauses are checked every second
+        assert 120 < len(statements) <= 351  # rounds and pauses are checked every second
         assert commands["cmdstat_set"]["calls"] <= 60  # a write costs Valkey an fsync

@@ -37,7 +37,7 @@ def build_menu_keyboard(translator: Translator, page: MenuPage, view: SettingsVi
 
 def _build_main_page(translator: Translator, view: SettingsView) -> Keyboard:
     def open_page(setting: Setting) -> Button:
-        return build_button(translator.text(f"button_{setting}"), MenuPage(setting))
+        return build_button(settings_menu.render_label(translator, setting), MenuPage(setting))
 
     offered = [setting for setting in Setting if setting.is_offered_at(view.location)]
     if not view.ignored and Setting.UNIGNORE in offered:
@@ -80,7 +80,8 @@ def _build_page(  # noqa: C901 - one case per setting
             return arrange(_build_time_buttons(view.now_ms), 4)
         case Setting.DIGEST:
             current = OFF if view.chat.digest_hour is None else str(view.chat.digest_hour)
-            no_digest = _build_choices(setting, {OFF: text("button_no_digest")}, current)
+            off = text("button_no_reminder" if translator.is_private else "button_no_digest")
+            no_digest = _build_choices(setting, {OFF: off}, current)
             return [*_build_hour_picker(setting, str, current), no_digest]
         case Setting.NIGHT:
             return _build_night_page(translator, page.weekday, view)

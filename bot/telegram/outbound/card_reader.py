@@ -92,7 +92,9 @@ class CardReader:
             with suppress(*SERVER_ERRORS):  # the card is still valid, and the next read renews them
                 await groups.renew_memberships(self._services, room.chat_id, present_ids)
         if failed_ids := _select_players(results, results, _Lookup.FAILED):
-            return await hide_doubtful(self._services, room.chat_id, view, failed_ids)
+            refused = [each for each in results if each in self._refused]
+            refused_ids = _select_players(refused, results, _Lookup.FAILED)
+            return await hide_doubtful(self._services, room.chat_id, view, failed_ids, refused_ids)
         return view
 
     async def _check(self, mention: _Mention, retry: StaleCard) -> _Lookup:

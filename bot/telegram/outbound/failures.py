@@ -15,18 +15,21 @@ from engine.service.workers.messenger import (
     Undeliverable,
 )
 
-_CHAT_GONE: Final = (
-    "chat not found",
-    "chat was deactivated",
-    "peer_id_invalid",
-    "channel_private",
+_NO_RIGHTS: Final = (
     "rights to send",
     "need administrator rights",
     "chat_restricted",
     "chat_write_forbidden",
     "chat_send_plain_forbidden",
 )
-"""Lowercase fragments of the errors that mean the bot cannot write to a chat."""
+"""Lowercase fragments of the errors that mean the bot is in a chat, but may not write there."""
+_CHAT_GONE: Final = (
+    *_NO_RIGHTS,
+    "chat not found",
+    "chat was deactivated",
+    "peer_id_invalid",
+    "channel_private",
+)
 _TOPIC_DELETED: Final = ("thread not found", "topic_deleted")
 _TOPIC_GONE: Final = (*_TOPIC_DELETED, "topic_closed")
 _MESSAGE_GONE: Final = ("message to edit not found", "can't be edited", "message_id_invalid")
@@ -42,13 +45,16 @@ def classify(error: TelegramError, messages: Sequence[OutgoingMessage]) -> Deliv
         case ChatMigrated():
             return ChatMoved(error.new_chat_id)
         case Forbidden():
-            return ChatGone(error.message)
+            return ChatGone(error.message, is_removed=not _has_any(error, _NO_RIGHTS))
         case InvalidToken():
             return Postponed(30_000, "Telegram rejected the bot token")
         case BadRequest() if _has_any(error, _CHAT_GONE):
-            return ChatGone(error.message)
+            return ChatGone(error.message, is_removed=not _has_any(error, _NO_RIGHTS))
         case BadRequest() if _has_any(error, _TOPIC_GONE):
-            return Undeliverable(messages, error.message, _has_any(error, _TOPIC_DELETED))
+            is_deleted = _has_any(error, _TOPIC_DELETED)
+            return Undeliverable(
+                messages, error.message, is_deleted, is_topic_closed=not is_deleted
+            )
         case BadRequest():  # indicates a bug in our request
             raise error
     if _got_no_response(error):

@@ -1,7 +1,7 @@
 """Shares the stream time with the workers: the time up to which all updates have been received.
 
-A round or a timed pause only ends, and a game night only starts, once this watermark has passed its
-time, because guesses and commands that were sent earlier may still be pending at Telegram.
+A round, break or timed pause only ends, and a game night only starts, once this watermark has
+passed its time, because guesses and commands sent earlier may still be pending at Telegram.
 """
 
 from collections.abc import Collection
@@ -11,7 +11,7 @@ from engine import redis_keys
 from engine.game.days import DAY_MS, HOUR_MS
 from engine.lanes import write_even_if_full
 from engine.service.core.context import Services
-from engine.store import game_nights, pauses, rounds
+from engine.store import breaks, game_nights, pauses, rounds
 
 _SAVE_INTERVAL_MS: Final = 1_000
 
@@ -53,6 +53,7 @@ class Watermark:
             is_awaited = (
                 await rounds.find_due(sql, at_ms, limit=1)
                 or await pauses.find_due(sql, at_ms, limit=1)
+                or await breaks.find_due(sql, at_ms, limit=1)
                 or await game_nights.find_due(sql, calendar_ms, limit=1)
             )
         if is_awaited:

@@ -7,16 +7,15 @@ import structlog
 
 from engine import redis_keys
 from engine.game import messages
-from engine.game.model import Room, Round
-from engine.game.nights import MAX_IDLE_NIGHTS
+from engine.game.model import NO_NAME, Room, Round
 from engine.game.rules import next_size
 from engine.ids import PlayerId
 from engine.service.admin.pause import read_ongoing_pause
 from engine.service.core.hints import claim_hint
 from engine.service.core.work import UnitOfWork
+from engine.service.play import evenings
 from engine.store import (
     daily as daily_store,
-    game_nights,
     guesses,
     leaderboards,
     names,
@@ -24,7 +23,6 @@ from engine.store import (
     rooms as room_store,
     rounds,
 )
-from engine.store.privacy import NO_NAME
 
 _REVEALED_PLAYERS: Final = 10
 
@@ -46,6 +44,7 @@ async def end_round(
     """
     ended_ms = max(at_ms, round_.opened_ms)
     calendar_ms = work.services.clock.to_calendar(ended_ms)
+    stopper = await players.find_account(work.sql, round_.stopper_id if reason == "ended" else None)
     round_ = await rounds.close(work.sql, round_.id, ended_ms, winner_id)
     room = await room_store.get(work.sql, round_.room_id)
     if winner_id is not None:
@@ -57,14 +56,15 @@ async def end_round(
     shown = await names.read_shown_names(work.sql, round_.id, player_ids)
     hidden_ids = {player_id for player_id, name in shown.items() if name == NO_NAME}
     is_winner_hidden = winner_id in hidden_ids
+    if not room.is_private:
+        await daily_store.end_doubts(work.sql, room.chat_id, round_.id, work.calendar_ms)
+    evening, night = await evenings.report_round(work, room, round_, ended_ms)
     week_leaders: tuple[messages.Winner, ...] = ()
-    if round_.player_count > 1:
+    if round_.player_count > 1 and evening is None:
         week_leaders = await _list_leader_and_winner(
             work, room, None if is_winner_hidden else winner_id, calendar_ms
         )
     pause = await read_ongoing_pause(work.sql, room, work.services.clock)
-    night = await _update_game_night(work, room, round_)
-    stopper = await players.find_account(work.sql, round_.stopper_id if reason == "ended" else None)
     work.services.metrics.round_guesses.labels(round_.size.name, reason).observe(round_.guess_count)
     _log.info("round_over", room_id=round_.room_id, round_id=round_.id, reason=reason)
     return messages.RoundOver(
@@ -84,32 +84,13 @@ async def end_round(
         channel_post_id=room.channel_post_id,
         pause=None if room.is_private else pause,
         had_board=room.has_board_of(round_.id),
-        suggests_daily=night is None and await _claim_daily_hint(work, room, round_),
+        suggests_daily=not (night or evening) and await _claim_daily_hint(work, room, round_),
         night=night,
+        evening=evening,
         costly_misses=round_.costly_misses,
         name=stopper.name if stopper else None,
         tg_user_id=stopper.tg_user_id if stopper else None,
     )
-
-
-async def _update_game_night(
-    work: UnitOfWork, room: Room, round_: Round
-) -> messages.NightNews | None:
-    """Count the nights without a guess, and turn game night off after too many."""
-    if room.is_private:
-        return None
-    read = game_nights.lock if round_.is_game_night else game_nights.find
-    night = await read(work.sql, room.chat_id)
-    if night is None:
-        return None
-    was_idle = round_.is_game_night and not round_.guess_count
-    if was_idle and night.idle_count + 1 >= MAX_IDLE_NIGHTS:
-        await game_nights.delete(work.sql, room.chat_id)
-        return messages.NightNews(None, night.time_zone, was_idle)
-    if round_.is_game_night:
-        idle_count = night.idle_count + 1 if was_idle else 0
-        await game_nights.update(work.sql, room.chat_id, idle_count=idle_count)
-    return messages.NightNews(night.find_next_ms(work.calendar_ms), night.time_zone, was_idle)
 
 
 async def _claim_daily_hint(work: UnitOfWork, room: Room, round_: Round) -> bool:

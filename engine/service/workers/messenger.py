@@ -68,6 +68,7 @@ class Undeliverable(NamedTuple):
     messages: Messages
     reason: str
     is_topic_deleted: bool = False
+    is_topic_closed: bool = False
 
 
 class Postponed(NamedTuple):
@@ -89,9 +90,13 @@ class ChatMoved(NamedTuple):
 
 
 class ChatGone(NamedTuple):
-    """Nothing was sent because the bot can no longer post in the chat."""
+    """Nothing was sent because the bot can no longer post in the chat.
+
+    Unless the bot ``is_removed`` or blocked, the chat may let it write again without notice.
+    """
 
     reason: str
+    is_removed: bool
 
 
 DeliveryResult = Sent | Unconfirmed | Undeliverable | Postponed | ChatMoved | ChatGone

@@ -1,13 +1,15 @@
-"""Starts game nights and writes digests, at the hour that each group has chosen.
+"""Starts game nights and writes digests and reminders, at the hour that each chat has chosen.
 
-Many groups are due in the same hour. Their messages are added to the outbox no faster than
+Many chats are due in the same hour. Their messages are added to the outbox no faster than
 Telegram's bulk notification limit, so that they don't tie up the workers and delay replies.
 """
 
-from collections.abc import Awaitable, Callable
+import math
+from collections.abc import Awaitable, Callable, Collection
 from typing import Final, NamedTuple
 
 import structlog
+from cachetools import TTLCache
 
 from engine import redis_keys
 from engine.ids import ChatId
@@ -21,6 +23,7 @@ from engine.store.statements import Connection
 STEP_MS: Final = 250
 """At most ``_BATCH_SIZE`` events run per this interval, across all workers."""
 _BATCH_SIZE: Final = 5
+_RETRY_MS: Final = 30_000
 _MAX_WAITING_CHATS: Final = 32
 """Backpressure threshold: events are delayed while more chats than this await delivery.
 
@@ -36,7 +39,7 @@ class _Event(NamedTuple):
     """A recurring event. Both ``run`` and ``skip`` schedule its next occurrence in a chat."""
 
     name: str
-    find_due: Callable[[Services, int], Awaitable[list[ChatId]]]
+    find_due: Callable[[Services, int, Collection[ChatId]], Awaitable[list[ChatId]]]
     run: Callable[[Services, ChatId], Awaitable[None]]
     skip: Callable[[Connection, ChatId, int], Awaitable[object]]
 
@@ -48,20 +51,35 @@ _EVENTS: Final = (
 """Game nights go first, because a late one is skipped."""
 
 
-async def run_due_events(services: Services) -> bool:
-    """Run a batch of due events unless throttled. Return whether any were due."""
-    due: list[tuple[_Event, ChatId]] = []
-    for event in _EVENTS:
-        if free := _BATCH_SIZE - len(due):
-            due += [(event, chat_id) for chat_id in await event.find_due(services, free)]
-    if not due:
-        return False
-    has_lock = await services.redis.set(redis_keys.SCHEDULER_LOCK, b"", nx=True, px=STEP_MS)
-    if has_lock and await _count_waiting_chats(services) <= _MAX_WAITING_CHATS:
-        for event, chat_id in due:
-            async with services.contain_failure(f"{event.name}_postponed", chat_id=chat_id):
-                await _run_or_skip(services, event, chat_id)
-    return True
+class Scheduler:
+    """Runs due events, but each in one chat at most once per ``_RETRY_MS``.
+
+    An event that stays due, because of a lock or a bug, therefore can't keep filling the batch.
+    """
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._recent_ids = {
+            event: TTLCache[ChatId, None](math.inf, _RETRY_MS, timer=services.clock.now_ms)
+            for event in _EVENTS
+        }
+
+    async def run_due_events(self) -> bool:
+        """Run a batch of due events unless throttled. Return whether any were due."""
+        services = self._services
+        due: list[tuple[_Event, ChatId]] = []
+        for event, recent_ids in self._recent_ids.items():
+            if free := _BATCH_SIZE - len(due):
+                due += [(event, each) for each in await event.find_due(services, free, recent_ids)]
+        if not due:
+            return False
+        has_lock = await services.redis.set(redis_keys.SCHEDULER_LOCK, b"", nx=True, px=STEP_MS)
+        if has_lock and await _count_waiting_chats(services) <= _MAX_WAITING_CHATS:
+            for event, chat_id in due:
+                self._recent_ids[event][chat_id] = None
+                async with services.contain_failure(f"{event.name}_postponed", chat_id=chat_id):
+                    await _run_or_skip(services, event, chat_id)
+        return True
 
 
 async def _run_or_skip(services: Services, event: _Event, chat_id: ChatId) -> None:

@@ -10,10 +10,9 @@ import pytest
 import sqlalchemy as sa
 
 from engine.game.messages import Leaderboard, Winner
-from engine.game.model import Account
+from engine.game.model import NO_NAME, Account
 from engine.service.core.context import Services
 from engine.service.core.requests import Outcome
-from engine.store.privacy import NO_NAME
 from engine.store.tables import metadata
 from testbed.room import ANA, BEN, Room, score_all
 from tests.bot.cli.program import run

@@ -7,20 +7,17 @@ from datetime import UTC, datetime
 
 import pytest
 
-from bot.settings import Settings
 from engine.game.days import local_day_of, weekday_of
 from engine.game.model import ChatLocation
 from engine.game.nights import NightTime
 from engine.service.core.context import Services
 from engine.service.workers import maintenance, scheduler
-from engine.store import digests, game_nights, rooms, rounds
+from engine.store import game_nights, rooms
 from testbed.fake_telegram import Chat, User
-from testbed.room import unsent
-from testbed.rounds import read_round
-from testbed.waiting import wait_until
 from tests.bot.running import RunBot
 from tests.bot.telegram.clock import Clock
 from tests.bot.telegram.guessing import choose, open_menu
+from tests.bot.telegram.nights import go_to, win
 
 
 @pytest.mark.usefixtures("bot", "large_burst")
@@ -31,31 +28,11 @@ async def test_admin_chooses_the_day_and_then_the_hour(group: Chat, ana: User) -
     assert "Game night: Friday, 20:00" in menu.text
     await choose(menu, ana, "Game night", "✓ Friday")
     assert "✓ 20:00" in menu.labels
+    await choose(menu, ana, "✓ 20:00")
+    (notice,) = [sent.text for sent in group.sent if "Game night is on" in sent.text]
+    assert "Friday, 20:00" in notice
+    assert notice.endswith("Next game night: tomorrow, 20:00")
     group.telegram.assert_clean()
-
-
-async def go_to(hour: int, clock: Clock, services: Services) -> None:
-    """Move the clock, and wait until the bot has done all that is due."""
-
-    async def is_done() -> bool:
-        now_ms = services.clock.now_ms() + 1_000  # the clocks of two processes differ a little
-        async with services.database.reading() as sql:
-            finders = (game_nights.find_due, digests.find_due_chats, rounds.find_due)
-            is_due = any([await find(sql, now_ms, 1) for find in finders])
-        return not is_due and not await unsent(services)
-
-    clock.go_to(hour)
-    await wait_until(is_done, "nothing is due")
-
-
-async def win(bot: Settings, group: Chat, winner: User, loser: User) -> None:
-    round_ = await read_round(bot, group)
-    emoji = round_.theme.emoji_of(round_.secret)
-    await group.send(loser, "".join(reversed(emoji)))
-    await group.send(winner, "".join(emoji))
-    await group.wait_for(f"{winner.first_name}\u2069 cracked it")
-    await group.send(winner, "/me")
-    await group.wait_for(f"{winner.first_name}\u2069: 1 guess")
 
 
 @pytest.mark.usefixtures("no_chat_limits")
@@ -86,7 +63,10 @@ async def test_month_of_a_group(
             await go_to(hour, clock, services)
             now_ms = services.clock.calendar_ms()
             if hour == 20 and weekday_of(local_day_of(now_ms, "UTC")) == 4 and players:
-                await win(bot, group, *players.pop())
+                winner, loser = players.pop()
+                await win(bot, group, winner, loser)
+                await group.send(winner, "/me")
+                await group.wait_for(f"{winner.first_name}\u2069: 1 guess")
             for sent in group.sent[seen_count:]:
                 time = datetime.fromtimestamp(now_ms / 1_000, UTC)
                 sound = "silent" if sent.message.is_silent or sent.is_edit else "notifies"
@@ -98,7 +78,8 @@ async def test_month_of_a_group(
         return [not sent.message.is_silent for sent in posts]
 
     assert list_sounds("Game night · ").count(True) == 5
-    assert list_sounds("Next game night: Friday, 20:00") == [True, True, False, False]
+    assert list_sounds("wins the evening") == [True, True]
+    assert list_sounds("Next game night: Friday, ") == [True, True, False, False]
     assert list_sounds("This week: 3★, rank 1") == [True, True]
     assert list_sounds("Last week's winners") == [False, False]
     assert list_sounds("Nobody played on three game nights") == [False]

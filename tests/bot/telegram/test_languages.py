@@ -57,7 +57,7 @@ async def test_player_language_setting_applies_to_toasts_in_all_chats(
     await private.send(ana, "/start")
     await private.wait_for("Boas-vindas ao Codemojex!")
     menu = await open_menu(private, ana)
-    assert menu.labels == ["🌐 Idioma", "🕒 Fuso horário"]
+    assert menu.labels == ["🌐 Idioma", "🕒 Fuso horário", "🔔 Lembrete"]
     assert "Beres" in await choose(menu, ana, "Idioma", "Indonesia")
     await private.send(ana, "/help")
     await private.wait_for("Perintah")

@@ -72,7 +72,7 @@ def test_every_menu_option_is_reachable_and_fits_a_small_phone(language: str) ->
             only_thread_id=7,
             is_forum_paused=False,
         ),
-        night=GameNight(ChatId("CHT00000000001"), ChatLocation(-1), NightTime(6, 20), "UTC", 0, 0),
+        night=GameNight(ChatId("CHT00000000001"), -1, 0, NightTime(6, 20), "UTC", 0, 0),
         ignored=tuple(IgnoredPlayer(hash_account(number), f"T{number}") for number in range(40)),
         players=(RoundPlayer(PlayerId("PLR00000000001"), Account(1, "Ben"), 3),),
     )

@@ -1,7 +1,7 @@
 """This version can process work queued by the previous release. See ``record.py``."""
 
 import json
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from typing import Any, Final
 
 import pytest
@@ -16,24 +16,25 @@ from engine import redis_keys
 from engine.game.messages import (
     AdminAction,
     BoardUpdate,
+    Evening,
     GuessResult,
     HelpPage,
     Leaderboard,
     Message,
+    NightWinner,
     Profile,
     RoundOver,
     SealList,
     Winner,
 )
-from engine.game.model import BoardMessage
+from engine.game.model import NO_NAME, BoardMessage
 from engine.service.core import cards
 from engine.service.core.context import Services
 from engine.service.core.directory import register_room
 from engine.service.core.heartbeat import read_processes, read_records
 from engine.service.workers.delivery import DeliveryWorker
 from engine.store.database import Database
-from engine.store.privacy import NO_NAME
-from engine.store.tables import outbox_messages
+from engine.store.tables import chats, outbox_messages, rounds
 from migrations.run import _config, open_transaction
 from testbed.fake_telegram import FakeTelegram
 from testbed.room import ANA, Room, SilentMessenger, score_all, unsent
@@ -55,19 +56,29 @@ _SAMPLES: Final = json.loads(SAMPLES.read_text())
 on_sqlite: Final = pytest.mark.parametrize("database_url", ["sqlite"], indirect=True)
 
 
-def _restore_rows(sql: sa.Connection) -> None:
+def _restore_rows(sql: sa.Connection, changes: Sequence[str]) -> None:
     command.upgrade(_config(sql), _SAMPLES["revision"])
     metadata = sa.MetaData()
     for name, rows in _SAMPLES["rows"].items():
         if rows:
             sql.execute(sa.Table(name, metadata, autoload_with=sql).insert(), rows)
+    for statement in changes:
+        sql.exec_driver_sql(statement)
 
 
 @pytest.fixture
-async def upgraded(redis: Any, redis_url: str, database_url: str) -> AsyncIterator[Services]:
+def changes() -> list[str]:
+    """Statements to run on the old rows before the upgrade."""
+    return []
+
+
+@pytest.fixture
+async def upgraded(
+    redis: Any, redis_url: str, database_url: str, changes: list[str]
+) -> AsyncIterator[Services]:
     database = Database(database_url)
     async with open_transaction(database) as old:
-        await old.run_sync(_restore_rows)
+        await old.run_sync(_restore_rows, changes)
     await database.close()
     for words in _SAMPLES["redis"]:
         await redis.execute_command(*words)
@@ -113,6 +124,24 @@ async def test_queued_work_drafts_and_pauses_survive_upgrade(
     await paused.post("/resume", message_id=1_000)
     await score_all(upgraded)
     assert (await paused.round()).guess_count == 1
+
+
+_NIGHT: Final = "UPDATE rounds SET is_game_night = true, minutes = 60 WHERE deadline_ms IS NULL"
+_STOPPED: Final = "UPDATE rounds SET stopper_id = winner_id"
+
+
+@pytest.mark.parametrize("changes", [[_NIGHT, _STOPPED]])
+async def test_upgrade_continues_a_game_night_and_starts_no_reminder(upgraded: Services) -> None:
+    async with upgraded.database.reading() as sql:
+        hours = await sql.execute(sa.select(chats.c.is_private, chats.c.digest_hour))
+        stopper_ids = await sql.execute(sa.select(rounds.c.stopper_id))
+        assert set(map(tuple, hours)) == {(False, 9), (True, None)}
+        assert set(stopper_ids.scalars()) == {None}
+    room = Room(upgraded, PAUSED_TG_CHAT_ID)
+    await room.post("/resume", message_id=1_000)
+    await room.post(await room.secret(), message_id=1_001)
+    await score_all(upgraded)
+    assert (await room.messages(RoundOver))[-1].evening == Evening((NightWinner(1, "Ana", 1),))
 
 
 @on_sqlite

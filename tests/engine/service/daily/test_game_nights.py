@@ -1,40 +1,37 @@
-"""The bot starts a round at a group's hour: once, in time, and only if the room is free.
+"""The bot starts a round at a group's hour: once, in time, and unless the room is paused.
 
 Date 0 of the calendar is a Sunday.
 """
-
-import asyncio
 
 import pytest
 
 from engine import redis_keys
 from engine.game.days import HOUR_MS
-from engine.game.messages import BoardUpdate, NightNews, Reason, Rejection, RoundOver, Urgency
+from engine.game.messages import (
+    BoardUpdate,
+    Digest,
+    NightNews,
+    Reason,
+    Rejection,
+    RoundOver,
+    Urgency,
+)
 from engine.game.nights import EVERY_DAY, NightTime
 from engine.game.settings import OFF, ON, Setting
 from engine.service.core.chats import close_chat
 from engine.service.core.context import Services
-from engine.service.core.directory import read_open_round, register_room
+from engine.service.core.directory import register_room
 from engine.service.core.requests import Outcome
 from engine.service.operators.actions import set_global_pause, set_room_pause
 from engine.service.operators.blocks import set_block
-from engine.service.play.game_nights import find_due_nights, start_night
+from engine.service.play.game_nights import find_due_nights
 from engine.service.play.rounds import end_due_rounds
+from engine.service.workers.scheduler import Scheduler
+from engine.store import game_nights
 from testbed.room import ANA, BEN, OLGA, Room, score_all
-from tests.engine.service.daily.playing import Calendar
+from tests.engine.service.daily.nights import FRIDAYS, NIGHTLY, run_nights
+from tests.engine.service.daily.playing import Calendar, play_from
 from tests.support.databases import on_both
-
-FRIDAYS = NightTime(4, 20).encode()
-NIGHTLY = NightTime(EVERY_DAY, 20).encode()
-
-
-async def run_nights(room: Room) -> bool:
-    """Let three workers handle the due nights. Return whether the room has a game night now."""
-    services = room.services
-    chat_ids = await find_due_nights(services, 9)
-    await asyncio.gather(*(start_night(services, chat_id) for chat_id in chat_ids * 3))
-    round_ = await read_open_round(services, room.location)
-    return round_ is not None and round_.is_game_night
 
 
 @on_both
@@ -90,7 +87,7 @@ async def test_night_waits_for_the_updates_from_before_its_hour(
 
 
 @pytest.mark.parametrize(
-    "obstacle", ["paused", "by operator", "all paused", "blocked", "removed", "playing", "off"]
+    "obstacle", ["paused", "by operator", "all paused", "blocked", "removed", "off"]
 )
 async def test_night_is_skipped_silently(room: Room, calendar: Calendar, obstacle: str) -> None:
     services = room.services
@@ -101,8 +98,7 @@ async def test_night_is_skipped_silently(room: Room, calendar: Calendar, obstacl
         "by operator": lambda: set_room_pause(services, OLGA, room_id, is_paused=True),
         "all paused": lambda: set_global_pause(services, OLGA, is_paused=True),
         "blocked": lambda: set_block(services, OLGA, room.location, is_blocked=True),
-        "removed": lambda: close_chat(services, room.location.tg_chat_id),
-        "playing": lambda: room.post("/newgame 1 day"),
+        "removed": lambda: close_chat(services, room.location.tg_chat_id, is_removed=True),
         "off": lambda: room.choose(Setting.NIGHT, OFF),
     }[obstacle]()
     unsent = await room.messages(object)
@@ -142,6 +138,44 @@ async def test_change_of_summer_time_neither_skips_nor_repeats_a_night(
     assert (await room.round()).number == 2
 
 
+@pytest.mark.parametrize("weekday", [5, EVERY_DAY])
+async def test_night_in_an_hour_that_summer_time_skips_starts_at_midnight(
+    room: Room, calendar: Calendar, weekday: int
+) -> None:
+    zone = "America/Nuuk"
+    (day,) = [
+        it
+        for it in (20, 27)
+        if calendar.find_ms(it, "23:00", zone) == calendar.find_ms(it + 1, "00:00", zone)
+    ]
+    calendar.go_to(day, "12:00", zone)
+    await room.choose(Setting.ZONE, zone)
+    await room.choose(Setting.NIGHT, NightTime(weekday, 23).encode())
+    assert await find_due_nights(room.services, 9) == []
+    calendar.go_to(day + 1, "00:00", zone)
+    assert await run_nights(room)
+    assert await find_due_nights(room.services, 9) == []
+
+
+async def test_nights_that_stay_due_keep_no_digest_waiting(
+    room: Room, calendar: Calendar, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def stay_due(*_: object, **__: object) -> None:
+        pass
+
+    services = room.services
+    for number in range(2, 9):
+        await Room(services, -number).choose(Setting.NIGHT, NIGHTLY)
+    await play_from(room, ANA)
+    monkeypatch.setattr(game_nights, "schedule_next", stay_due)
+    calendar.go_to(1, "09:00")
+    scheduler = Scheduler(services)
+    for _ in range(2):
+        await services.redis.delete(redis_keys.SCHEDULER_LOCK)
+        await scheduler.run_due_events()
+    assert len(await room.messages(Digest)) == 1
+
+
 @on_both
 async def test_night_turns_itself_off_after_three_in_a_row_without_a_guess(
     room: Room, calendar: Calendar
@@ -164,7 +198,9 @@ async def test_night_turns_itself_off_after_three_in_a_row_without_a_guess(
         True,
         True,
     ]
-    assert results[-2].night == NightNews(calendar.find_ms(5, "20:00"), "UTC", was_idle=True)
+    assert results[-2].night == NightNews(
+        calendar.find_ms(5, "20:00"), "UTC", was_idle=True, days_ahead=1
+    )
     assert results[-1].night == NightNews(None, "UTC", was_idle=True)
 
 

@@ -1,13 +1,14 @@
 """The round-over message names the member who stopped the round."""
 
 import pytest
+import sqlalchemy as sa
 
 from bot.texts.names import name_html
 from bot.texts.render import Renderer
 from engine.game.messages import RoundOver
-from engine.game.model import Account
+from engine.game.model import NO_NAME, Account
 from engine.service.core.context import Services
-from engine.store.privacy import NO_NAME
+from engine.store.tables import rooms
 from testbed.room import BEN, Room, score_all
 from tests.engine.service.deleting import finish_deletions, press_delete
 
@@ -48,3 +49,24 @@ async def test_stopper_is_named_after_the_queued_guesses_are_scored(services: Se
     await score_all(services)
     await room.post("/newgame")
     assert f"stopped by {name_html('Ben')}." in await read_first_line(room)
+
+
+@pytest.mark.parametrize("is_counting", [False, True])
+async def test_deleteme_leaves_no_stopper_id(services: Services, *, is_counting: bool) -> None:
+    room = Room(services)
+    await room.post("/newgame")
+    if is_counting:
+        await room.post(await room.wrong())
+    await room.post("/endgame", BEN)
+    await press_delete(room, BEN)
+    await finish_deletions(services)
+    assert (await room.round()).stopper_id is None
+
+
+async def test_deleteme_leaves_no_id_in_a_pause(room: Room) -> None:
+    await room.post("/newgame")
+    await room.post("/pause", BEN)
+    await press_delete(room, BEN)
+    await finish_deletions(room.services)
+    async with room.services.database.reading() as sql:
+        assert set((await sql.execute(sa.select(rooms.c.paused_by_id))).scalars()) == {None}

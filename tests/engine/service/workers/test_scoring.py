@@ -8,6 +8,7 @@ import pytest
 
 from engine import redis_keys
 from engine.game.messages import BoardUpdate, GuessResult, Leaderboard, RoundOver, Winner
+from engine.game.model import NO_NAME
 from engine.game.request_id import miniapp_request_id
 from engine.service.core.directory import register_player
 from engine.service.core.requests import Request
@@ -17,7 +18,6 @@ from engine.service.workers.messenger import PressAnswer
 from engine.service.workers.scoring import ScoreWorker, score_guesses
 from engine.service.workers.timing import record_latencies
 from engine.store import rounds
-from engine.store.privacy import NO_NAME
 from testbed.room import ANA, BEN, OLGA, Room, score_all, unsent
 from testbed.waiting import wait_until
 from tests.engine.service.deleting import finish_deletions, press_delete

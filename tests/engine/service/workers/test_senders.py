@@ -5,14 +5,13 @@ from contextlib import suppress
 import pytest
 
 from engine.game.messages import RoundOver
-from engine.game.model import Account
+from engine.game.model import NO_NAME, Account
 from engine.lanes import Lanes, State
 from engine.service.admin import bans
 from engine.service.core import deleted, newcomers
 from engine.service.core.directory import read_player, read_player_name, read_room_at
 from engine.service.operators.status import list_waiting_players, read_dead_by_room
 from engine.service.workers.scoring import score_guesses
-from engine.store.privacy import NO_NAME
 from testbed.room import BEN, Room, score_all
 from tests.engine.service.deleting import finish_deletions, press_delete
 from tests.support.databases import on_both

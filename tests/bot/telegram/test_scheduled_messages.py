@@ -1,0 +1,269 @@
+"""What the bot sends unasked arrives where the group can read it, and only where it may."""
+
+from collections.abc import AsyncIterator
+
+import pytest
+
+from bot.settings import Settings
+from bot.telegram.outbound import card_editor
+from engine.game.model import ChatLocation
+from engine.service.core.context import Services
+from engine.service.operators.blocks import set_block
+from engine.service.workers import maintenance, scheduler
+from testbed.fake_telegram import Chat, FakeTelegram, Message, User
+from testbed.room import OLGA
+from testbed.rounds import read_round, start_round
+from testbed.waiting import wait_until
+from tests.bot.running import RunBot, wait_until_idle
+from tests.bot.telegram.clock import Clock
+from tests.bot.telegram.daily import solve, solve_from_card
+from tests.bot.telegram.guessing import choose, open_menu
+from tests.bot.telegram.nights import go_to, set_night, win
+
+pytestmark = pytest.mark.usefixtures("no_chat_limits")
+
+
+@pytest.fixture
+async def bot(
+    run_bot: RunBot, clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[Settings]:
+    """A bot at noon on a Thursday, whose timers don't wait."""
+    monkeypatch.setattr(card_editor, "_CHECK_S", 0.05)
+    for name in ("_SWEEP_S", "_CLOCK_S"):
+        monkeypatch.setattr(maintenance, name, 0.05)
+    for module in (scheduler, maintenance):
+        monkeypatch.setattr(module, "STEP_MS", 20)
+    clock.go_to(12)
+    async with run_bot(calls_per_second=0) as settings:
+        yield settings
+
+
+@pytest.fixture
+def forum(telegram: FakeTelegram, ana: User, ben: User) -> Chat:
+    return telegram.supergroup("Forum", ana, ben, is_forum=True)
+
+
+def list_mentions(message: Message) -> list[str]:
+    return [each["url"] for each in message.entities if each["type"] == "text_link"]
+
+
+async def go_to_monday(clock: Clock, services: Services) -> None:
+    for _ in range(4):
+        await go_to(10, clock, services)
+
+
+async def test_only_the_first_board_of_a_night_notifies_and_mentions_the_last_players(
+    bot: Settings, services: Services, group: Chat, clock: Clock, *, ana: User, ben: User
+) -> None:
+    await set_night(group)
+    await go_to(20, clock, services)
+    assert list_mentions(await group.wait_for("Who wins the most")) == []
+    await win(bot, group, ben, ana)
+    result = await group.wait_for("The next round starts in 20 s")
+    await group.press(ana, result, "▶ Next round")
+    assert (await group.wait_for("Game night · ", 2)).is_silent
+    await go_to(22, clock, services)
+    last = await group.wait_for("Ben\u2069 wins the evening")
+    assert "2 players" in last.text
+    assert last.text.endswith("Next game night: tomorrow, 20:00")
+
+    await go_to(20, clock, services)
+    board = await group.wait_for("come and play")
+    assert list_mentions(board) == [f"tg://user?id={user.id}" for user in (ben, ana)]
+    assert not board.is_silent
+    group.sent.clear()
+    clock.skip(30_000)
+    await group.send(ana, "/board")
+    assert list_mentions(await group.wait_for("Game night · ")) == []
+    group.telegram.assert_clean()
+
+
+@pytest.mark.slow
+async def test_night_is_announced_during_an_ordinary_round(
+    bot: Settings, services: Services, group: Chat, clock: Clock
+) -> None:
+    await set_night(group)
+    await start_round(bot, group, group.owner, "1 day")
+    await go_to(20, clock, services)
+    assert not (await group.wait_for("Game night has begun")).is_silent
+
+
+@pytest.mark.usefixtures("bot")
+async def test_nights_go_on_after_the_group_was_read_only(
+    services: Services, group: Chat, clock: Clock
+) -> None:
+    await set_night(group)
+    group.lets_members_write = False
+    for hour in [20, 22] * 3:
+        await go_to(hour, clock, services)
+    group.lets_members_write = True
+    await go_to(20, clock, services)
+    await group.wait_for("Who wins the most")
+    await go_to(22, clock, services)
+    assert "Next game night" in (await group.wait_for("Time's up")).text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_reported", [True, False])
+async def test_nights_stop_while_the_bot_is_removed(
+    bot: Settings, services: Services, group: Chat, clock: Clock, *, is_reported: bool
+) -> None:
+    await set_night(group)
+    await start_round(bot, group, group.owner)
+    await group.send(group.owner, "/endgame")
+    await wait_until_idle(group.telegram, services.redis)
+    group.members[group.telegram.bot.id].status = "kicked"
+    if is_reported:
+        await group.set_status(group.telegram.bot, "kicked")
+        await wait_until_idle(group.telegram, services.redis)
+    for hour in [20, 22] * 3:
+        await go_to(hour, clock, services)
+    assert (await read_round(bot, group)).number == (1 if is_reported else 2)
+    await group.set_status(group.telegram.bot, "member")
+    await group.wait_for("Welcome")
+    await go_to(20, clock, services)
+    await group.wait_for("Who wins the most")
+
+
+@pytest.mark.parametrize("fate", ["closed", pytest.param("deleted", marks=pytest.mark.slow)])
+async def test_night_and_winners_move_to_a_topic_that_is_open(
+    bot: Settings, services: Services, forum: Chat, clock: Clock, *, ben: User, fate: str
+) -> None:
+    playing_id, lost_id = [await forum.open_topic(forum.owner, name) for name in "AB"]
+    for topic_id in (playing_id, lost_id):
+        await start_round(bot, forum, forum.owner, topic_id=topic_id)
+        await win(bot, forum, ben, forum.owner, topic_id)
+    await set_night(forum, lost_id)
+    if fate == "closed":
+        forum.closed_topic_ids.add(lost_id)
+    else:
+        forum.topic_ids.remove(lost_id)
+    await go_to(20, clock, services)
+    assert (await forum.wait_for("Who wins the most")).topic_id == playing_id
+
+    forum.closed_topic_ids.add(playing_id)
+    for hour in (22, 20, 22, 20, 22):
+        await go_to(hour, clock, services)
+    assert (await forum.wait_for("Nobody played on three game nights")).topic_id == 0
+    forum.closed_topic_ids.add(0)
+    forum.closed_topic_ids.remove(playing_id)
+    for _ in range(2):
+        await go_to(10, clock, services)
+    assert (await forum.wait_for("Last week's winners")).topic_id == playing_id
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("bot")
+async def test_group_hears_that_its_only_game_topic_is_closed(
+    services: Services, forum: Chat, clock: Clock
+) -> None:
+    topic_id = await forum.open_topic(forum.owner, "Games")
+    await set_night(forum, topic_id)
+    menu = await open_menu(forum, forum.owner, topic_id=topic_id)
+    await choose(menu, forum.owner, "Game topic", "Only in this topic")
+    forum.closed_topic_ids.add(topic_id)
+    forum.sent.clear()
+    for hour in [20, 22] * 4:
+        await go_to(hour, clock, services)
+    assert ["game topic is closed" in sent.text for sent in forum.sent] == [True] * 3
+    assert "Nobody played on three game nights" in forum.sent[-1].text
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("bot")
+async def test_forum_whose_topics_are_all_closed_costs_a_few_calls(
+    services: Services, forum: Chat, clock: Clock
+) -> None:
+    topic_id = await forum.open_topic(forum.owner, "Games")
+    await set_night(forum, topic_id)
+    forum.closed_topic_ids |= {0, topic_id}
+    for hour in (20, 22):
+        await go_to(hour, clock, services)
+    assert forum.telegram.calls["sendMessage", 400] == 2
+
+
+@pytest.mark.slow
+async def test_blocked_basic_group_gets_nothing(
+    bot: Settings, services: Services, telegram: FakeTelegram, clock: Clock, *, ana: User, ben: User
+) -> None:
+    group = telegram.group("Basic", ana, ben)
+    await start_round(bot, group, ana)
+    await win(bot, group, ben, ana)
+    await start_round(bot, group, ana)
+    await set_night(group)
+    await set_block(services, OLGA, ChatLocation(group.id, title="Basic"), is_blocked=True)
+    group.sent.clear()
+    await go_to_monday(clock, services)
+    assert group.sent == []
+    assert telegram.calls["sendMessage", 403] == 0
+
+
+@pytest.mark.slow
+async def test_player_who_may_have_left_a_group_with_hidden_members_is_named_nowhere(
+    bot: Settings, services: Services, group: Chat, clock: Clock, *, ana: User, ben: User
+) -> None:
+    async def ask_for_top() -> str:
+        group.sent.clear()
+        await group.send(ana, "/top")
+        return (await group.wait_for("earns 3★")).text
+
+    group.hides_members = True
+    await group.send(ana, "/today")
+    await solve_from_card(bot, await group.wait_for("counts here"), ben, wrong_guesses=0)
+    await go_to(10, clock, services)
+    assert "Ben" in await ask_for_top()
+    await solve(bot, group.telegram, ben, wrong_guesses=0)
+
+    async def is_hidden() -> bool:
+        return "👤" in await ask_for_top()
+
+    await wait_until(is_hidden, "/top hides him")
+    for _ in range(3):
+        await go_to(10, clock, services)
+    assert "Ben" not in (await group.wait_for("Last week's winners")).text
+    await start_round(bot, group, ana)
+    await win(bot, group, ana, ben)
+    assert "Ben" in await ask_for_top()
+
+
+@pytest.mark.slow
+async def test_digest_says_if_tonight_is_game_night(
+    bot: Settings, services: Services, group: Chat, clock: Clock, ben: User
+) -> None:
+    await set_night(group, weekday=4)
+    await group.send(ben, "/today")
+    await solve_from_card(bot, await group.wait_for("counts here"), ben, wrong_guesses=0)
+    await go_to(10, clock, services)
+    assert "Game night is today at 20:00" in (await group.wait_for("yesterday's puzzle")).text
+    await solve(bot, group.telegram, ben, wrong_guesses=0)
+    await go_to(22, clock, services)
+    group.sent.clear()
+    await go_to(10, clock, services)
+    assert "Game night" not in (await group.wait_for("yesterday's puzzle")).text
+
+
+async def test_player_turns_the_reminder_on_below_the_daily_result(
+    bot: Settings, services: Services, telegram: FakeTelegram, clock: Clock, ana: User
+) -> None:
+    await solve(bot, telegram, ana, wrong_guesses=0)
+    chat = telegram.private(ana)
+    await chat.press(ana, await chat.wait_for("🎉"), "🔔 Reminder")
+    menu = await chat.wait_for("I can remind you")
+    await choose(menu, ana, "18:00")
+    assert "Reminder: at 18:00" in menu.text
+    for _ in range(2):
+        await go_to(19, clock, services)
+    reminder = await chat.wait_for("is waiting for you")
+    assert not reminder.is_silent
+    chat.sent.clear()
+    await chat.press(ana, reminder, "Daily puzzle")
+    await chat.wait_for("🧩")
+    telegram.assert_clean()
+
+
+@pytest.mark.usefixtures("bot")
+async def test_greeting_and_adminhelp_name_game_night(group: Chat) -> None:
+    await group.set_status(group.telegram.bot, "member")
+    assert "game night" in (await group.wait_for("Welcome")).text
+    await group.send(group.owner, "/adminhelp")
+    assert "game night" in (await group.wait_for("/ignore")).text
