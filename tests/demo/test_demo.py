@@ -211,6 +211,19 @@ async def test_visitor_can_play_and_find_the_room_with_the_suggested_command(
         await check_printed_command_finds_the_room(demo.operator_command, tmp_path)
 
 
+@pytest.mark.real_calendar
+async def test_visitor_starts_a_short_game_night(tmp_path: Path) -> None:
+    async with run_demo(tmp_path) as url, open_page(url) as page:
+        chat = page.get_by_role("log")
+        button = page.get_by_role("button", name="a game night")
+        await button.click()
+        await expect(chat).to_contain_text("Who wins the most tonight?")
+        await button.click()
+        await expect(page.locator(".toasts")).to_contain_text("already on")
+        await send(page, "/endgame")
+        await expect(chat).to_contain_text("Game night is over")
+
+
 async def test_long_chat_stays_in_order_when_a_board_is_deleted(page: Page) -> None:
     chat = page.get_by_role("log")
     for number in range(_SHOWN_MESSAGES):
