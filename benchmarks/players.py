@@ -74,6 +74,10 @@ class Group(TimedChat):
         command = await self.send_command(NEW_GAME, BOARD_ICON)
         async with asyncio.timeout(_BOARD_TIMEOUT_S):
             await command.replied.wait()
+        await self.read_round()
+
+    async def read_round(self) -> None:
+        """Learn the keys and the code of the round whose board is the newest."""
         self._keys = list_keys(live_boards(self.chat)[-1])[:_KEYBOARD_SIZE]
         if self._database is not None:
             round_ = await read_known_round(self._database, self.chat)
