@@ -10,16 +10,20 @@ from playwright.async_api import Browser, Page
 from pydantic import SecretStr
 
 from bot.process import serve_telegram
+from bot.runtime.startup import database_url, open_services
 from bot.settings import Settings
 from bot.texts.render import Renderer
 from demo.chat import list_visible
-from engine.game.model import Round
+from engine.game.model import ChatLocation, Round
+from engine.game.nights import NIGHT_MS
+from engine.service.play.game_nights import start_unscheduled_night
 from testbed.browser import open_browser
 from testbed.fake_telegram import Chat, FakeTelegram, Message, User
 from testbed.rounds import live_boards, read_round, start_round, tap
 from testbed.waiting import wait_until
 from tests.bot.telegram.daily import solve_from_card
 from tests.bot.telegram.guessing import choose, open_menu
+from tests.bot.telegram.nights import win
 from tests.bot.telegram.phone import BIG, SMALL, Screen, show_chat
 from tests.support.browser import SCREENS, fill_screens, make_daily_guesses
 
@@ -118,6 +122,7 @@ async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) ->
         await photograph_round(browser, bot, telegram, "en")
         await photograph_round(browser, bot, telegram, "ar")
         await photograph_settings(browser, bot, telegram)
+        await photograph_night(browser, bot, redis_url, telegram)
         stop.set()
         await running
 
@@ -210,6 +215,23 @@ async def photograph_settings(browser: Browser, bot: Settings, telegram: FakeTel
     await forum.press(lina, menu, data="c:zone:Europe/Berlin")
     await choose(menu, lina, text("button_pause_all"), text("button_pause_hour"))
     await take(browser, "settings", forum, lina, last=2)
+
+
+async def photograph_night(
+    browser: Browser, bot: Settings, redis_url: str, telegram: FakeTelegram
+) -> None:
+    """Take a screenshot of the result of a game night's third round."""
+    ana, ben, mira = (telegram.user(name) for name in ("Ana", "Ben", "Mira"))
+    group = telegram.supergroup("Friday Friends", ana, ben, mira)
+    async with open_services(bot, redis_url, database_url(bot)) as services:
+        await start_unscheduled_night(services, ChatLocation(group.id), NIGHT_MS)
+    await group.wait_for("Who wins the most")
+    for number, winner in enumerate((mira, ben, mira), start=1):
+        if number > 1:
+            await start_round(bot, group, ana)
+        await win(bot, group, winner, ana)
+    await wait_until(lambda: not live_boards(group), "the board is gone")
+    await take(browser, "chat-night", group, ben, last=3)
 
 
 async def photograph_daily(browser: Browser, bot: Settings, private: Chat, player: User) -> None:
