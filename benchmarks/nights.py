@@ -60,9 +60,9 @@ async def _play(bot: RunningBot, database: Database, group_count: int, idle_s: i
     lone = [telegram.private(telegram.user("Lone")) for _ in owls * _REMINDERS_PER_NIGHT]
     quiet = await bot.open_groups(_PLAYING_GROUPS)
     await _add_events(database, [each.chat for each in owls], lone)
-    actions = [group.type_guess for group in quiet]
-    nights = [partial(_play_night, group) for group in owls]
-    async with run_in_background(map(repeat_steadily, [*actions, *nights])):
+    guessing = [repeat_steadily(group.type_guess) for group in quiet]
+    nights = [repeat_steadily(partial(_play_night, group)) for group in owls]
+    async with run_in_background(guessing + nights):
         began_s = time.monotonic()
         await asyncio.sleep(idle_s)
         figures = [await _time_replies("before", quiet, began_s)]

@@ -6,7 +6,7 @@ from typing import Final
 from bot.texts import tables
 from bot.texts.names import name_html
 from bot.texts.settings_menu import render_night_time
-from bot.texts.translator import Translator, render_time_of_day
+from bot.texts.translator import Translator, render_relative_time, render_time_of_day
 from engine.game.messages import Evening, NightChosen, NightNews, NightOver, NightWithoutTopic
 from engine.game.model import Account
 from engine.game.nights import BREAK_MS, NightTime
@@ -102,7 +102,9 @@ def list_next(translator: Translator, night: NightNews | None) -> list[str]:
     if night.next_ms is None:
         return [translator.text("night_off")]
     if night.days_ahead in {0, 1}:
-        day = translator.text("tomorrow" if night.days_ahead else "today")
+        # The word alone would be wrong for a reader in another time zone.
+        word = translator.text("tomorrow" if night.days_ahead else "today")
+        day = render_relative_time(night.next_ms, word)
     else:
         day = translator.render_date(night.next_ms, night.time_zone)
     time = translator.render_list([day, render_time_of_day(night.next_ms, night.time_zone)])

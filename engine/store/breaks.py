@@ -40,6 +40,7 @@ _SELECT_DUE: Final = (
     .order_by(sa.func.random())
     .limit(sa.bindparam("limit", type_=sa.Integer))
 )
+_SELECT_ANY: Final = sa.select(breaks.c.room_id).limit(1)
 _TAKE: Final = sa.delete(breaks).where(breaks.c.room_id == sa.bindparam("id")).returning(*breaks.c)
 
 
@@ -57,6 +58,11 @@ async def list_in_rooms(sql: Connection, room_ids: Collection[RoomId]) -> list[B
 async def find_rooms(sql: Connection, chat_id: ChatId) -> list[RoomId]:
     """Find the rooms of a chat that are in a break."""
     return list((await sql.execute(_SELECT_ROOMS_OF_CHAT, {"chat_id": chat_id})).scalars())
+
+
+async def has_any(sql: Connection) -> bool:
+    """Return whether any room is in a break, even a paused one."""
+    return (await sql.execute(_SELECT_ANY)).first() is not None
 
 
 async def find_due(sql: Connection, now_ms: int, limit: int) -> list[Break]:

@@ -6,9 +6,9 @@ import sqlalchemy as sa
 
 from engine.game.model import Account, Room
 from engine.ids import PlayerId, RoundId
-from engine.store import bans
+from engine.store import bans, daily
 from engine.store.statements import Connection
-from engine.store.tables import players, rooms, rounds, standings
+from engine.store.tables import daily_members, players, rooms, rounds, standings
 
 _CHECKED_ROWS: Final = 250
 """The number of top players to check for bans. This exceeds the limit of 200 ignored players."""
@@ -37,10 +37,16 @@ _SELECT_EARLIER_NIGHT: Final = (
     .order_by(_EARLIER_NIGHT_ID.desc().nulls_last())
     .limit(1)
 )
+_IS_DOUBTED: Final = sa.exists().where(
+    daily_members.c.chat_id == sa.bindparam("chat_id"),
+    daily_members.c.player_id == players.c.id,
+    daily.IS_DOUBTED,
+)
 _SELECT_PLAYERS: Final = (
     sa.select(players.c.id, players.c.tg_user_id, players.c.name)
     .select_from(players.join(standings).join(rounds, rounds.c.id == standings.c.round_id))
     .where(_IS_OF_NIGHT, players.c.tg_user_id > 0)  # a deleted player has a negative placeholder
+    .where(~_IS_DOUBTED)
     .group_by(players.c.id)
     .order_by(
         sa.func.count().filter(rounds.c.winner_id == players.c.id).desc(),
@@ -74,6 +80,6 @@ async def list_previous_players(sql: Connection, room: Room, night_id: RoundId) 
     """List the players of the chat's previous night, the best first, unless hidden or deleted."""
     parameters = {"chat_id": room.chat_id, "night_id": night_id}
     previous = (await sql.execute(_SELECT_EARLIER_NIGHT, parameters)).one()
-    rows = (await sql.execute(_SELECT_PLAYERS, previous._asdict())).all()
+    rows = (await sql.execute(_SELECT_PLAYERS, parameters | previous._asdict())).all()
     hidden_ids = await bans.find_banned(sql, room.chat_id, [row.id for row in rows])
     return [Account(row.tg_user_id, row.name) for row in rows if row.id not in hidden_ids]

@@ -31,7 +31,9 @@ async def report_round(work: UnitOfWork, room: Room, round_: Round, ended_ms: in
     """Start a break or end the night, if a round that has just been closed belongs to one."""
     if room.is_private:
         return NightReport()
-    if round_.night_id is None:
+    # An ordinary round that a night found running may outlast it by hours.
+    has_outlasted = not round_.is_game_night and round_.time_played_ms(ended_ms) > round_.night_ms
+    if round_.night_id is None or has_outlasted:
         night = await game_nights.find(work.sql, room.chat_id)
         if night is None:
             return NightReport()

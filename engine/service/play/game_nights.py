@@ -8,7 +8,7 @@ from typing import Final
 
 from engine.game.messages import BoardUpdate, NightCall, NightWithoutTopic
 from engine.game.model import ChatLocation, Room, Round
-from engine.game.nights import BREAK_MS, NIGHT_MS
+from engine.game.nights import NIGHT_MS
 from engine.game.rules import SIZES
 from engine.ids import ChatId, RoundId
 from engine.service.core import addresses, updates
@@ -96,21 +96,26 @@ async def _begin(work: UnitOfWork, room: Room, running: Round | None, night_ms: 
     sql = work.sql
     if room.stops_timers or room.is_blocked or await plans.is_globally_paused(sql):
         return
-    if room.has_topics and room.only_thread_id not in {None, room.thread_id}:
+    if _is_outside_game_topic(room):
         # The game topic has refused the night, and nobody may guess elsewhere.
         news = await evenings.count_night(work, room, was_idle=True)
         work.send(room, NightWithoutTopic(news))
         return
     if running is not None:
         night_ms += running.time_played_ms(work.now_ms)
+        night_id = running.night_id or running.id  # a night that is still on is extended
         await rounds.update(
-            sql, running.id, night_id=running.id, night_ms=night_ms, is_game_night=False
+            sql, running.id, night_id=night_id, night_ms=night_ms, is_game_night=False
         )
-        work.send(room, NightCall(running.id))
+        work.send(room, NightCall(night_id))
     elif len(await rounds.find_open_rooms(sql, room.chat_id)) < MAX_OPEN_ROUNDS:
         await breaks.take(sql, room.id)  # a pause may have stretched the previous night
         await _open_round(work, room, work.now_ms + night_ms, night_id=None)
         work.send(room, BoardUpdate(opens_game_night=True))
+
+
+def _is_outside_game_topic(room: Room) -> bool:
+    return room.has_topics and room.only_thread_id not in {None, room.thread_id}
 
 
 async def _open_round(work: UnitOfWork, room: Room, ends_ms: int, night_id: RoundId | None) -> None:
@@ -141,12 +146,13 @@ async def move_night(services: Services, refused: Room) -> None:
 
 
 async def end_due_breaks(services: Services) -> bool:
-    """Start the next round of each night whose break is over. Return whether any break ran."""
-    now_ms = services.clock.now_ms()
+    """Start the next round of each night whose break is over. Return whether any has a break."""
     async with services.database.reading() as sql:
-        if not await breaks.find_due(sql, now_ms + BREAK_MS, 1):
+        if not await breaks.has_any(sql):
             return False
-        due = await breaks.find_due(sql, now_ms, _BREAK_BATCH_SIZE)
+        due = await breaks.find_due(sql, services.clock.now_ms(), _BREAK_BATCH_SIZE)
+        if not due or await plans.is_globally_paused(sql):
+            return True
         found = await rooms.get_many(sql, [break_.room_id for break_ in due])
     watermarks_ms = await read_watermarks_ms(services, {room.tg_chat_id for room in found.values()})
     for break_ in due:
@@ -165,7 +171,10 @@ async def _end_break(services: Services, tg_chat_id: int, due: breaks.Break) -> 
         room = await rooms.lock_chat_of(work.sql, room)
         if await breaks.list_in_rooms(work.sql, [room.id]) != [due]:  # a command came first
             return
-        if await evenings.end_break(work, room) and not room.is_blocked:
+        if _is_outside_game_topic(room):  # an admin has moved the game, so nobody may guess here
+            await breaks.take(work.sql, room.id)
+            work.send(room, await evenings.end_night(work, room, due.night_id))
+        elif await evenings.end_break(work, room) and not room.is_blocked:
             await _open_round(work, room, due.night_ends_ms, due.night_id)
             work.send(room, BoardUpdate(is_new=True))
 

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from bot.settings import Settings
+from bot.telegram.inbound.receiving import polling
 from bot.telegram.outbound import card_editor
 from engine.game.model import ChatLocation
 from engine.service.core.context import Services
@@ -29,6 +30,7 @@ async def bot(
 ) -> AsyncIterator[Settings]:
     """A bot at noon on a Thursday, whose timers don't wait."""
     monkeypatch.setattr(card_editor, "_CHECK_S", 0.05)
+    monkeypatch.setattr(polling, "_POLL_S", 0)  # events wait for a poll after the clock has moved
     for name in ("_SWEEP_S", "_CLOCK_S"):
         monkeypatch.setattr(maintenance, name, 0.05)
     for module in (scheduler, maintenance):
@@ -61,11 +63,12 @@ async def test_only_the_first_board_of_a_night_notifies_and_mentions_the_last_pl
     await win(bot, group, ben, ana)
     result = await group.wait_for("The next round starts in 20 s")
     await group.press(ana, result, "▶ Next round")
-    assert (await group.wait_for("Game night · ", 2)).is_silent
+    assert (await group.wait_for("I hid a code", 2)).is_silent
     await go_to(22, clock, services)
     last = await group.wait_for("Ben\u2069 wins the evening")
     assert "2 players" in last.text
     assert last.text.endswith("Next game night: tomorrow, 20:00")
+    assert 'format="r">tomorrow</tg-time>' in last.html, "it may be today for some readers"
 
     await go_to(20, clock, services)
     board = await group.wait_for("come and play")
@@ -98,7 +101,9 @@ async def test_nights_go_on_after_the_group_was_read_only(
         await go_to(hour, clock, services)
     group.lets_members_write = True
     await go_to(20, clock, services)
-    await group.wait_for("Who wins the most")
+    board = await group.wait_for("Who wins the most")
+    await wait_until_idle(group.telegram, services.redis)
+    assert "Who wins the most" in board.text
     await go_to(22, clock, services)
     assert "Next game night" in (await group.wait_for("Time's up")).text
 
@@ -227,6 +232,24 @@ async def test_player_who_may_have_left_a_group_with_hidden_members_is_named_now
 
 
 @pytest.mark.slow
+async def test_player_who_may_have_left_is_not_called_to_the_next_night(
+    bot: Settings, services: Services, group: Chat, clock: Clock, *, ana: User, ben: User
+) -> None:
+    group.hides_members = True
+    await set_night(group)
+    await group.send(ana, "/today")
+    await solve_from_card(bot, await group.wait_for("counts here"), ben, wrong_guesses=0)
+    await go_to(20, clock, services)
+    await win(bot, group, ben, ana)
+    for hour in (22, 12):
+        await go_to(hour, clock, services)
+    await solve(bot, group.telegram, ben, wrong_guesses=0)
+    await group.wait_for("👤")
+    await go_to(20, clock, services)
+    assert list_mentions(await group.wait_for("come and play")) == [f"tg://user?id={ana.id}"]
+
+
+@pytest.mark.slow
 async def test_digest_says_if_tonight_is_game_night(
     bot: Settings, services: Services, group: Chat, clock: Clock, ben: User
 ) -> None:
@@ -234,12 +257,12 @@ async def test_digest_says_if_tonight_is_game_night(
     await group.send(ben, "/today")
     await solve_from_card(bot, await group.wait_for("counts here"), ben, wrong_guesses=0)
     await go_to(10, clock, services)
-    assert "Game night is today at 20:00" in (await group.wait_for("yesterday's puzzle")).text
+    assert "game night: today, 20:00" in (await group.wait_for("yesterday's puzzle")).text
     await solve(bot, group.telegram, ben, wrong_guesses=0)
     await go_to(22, clock, services)
     group.sent.clear()
     await go_to(10, clock, services)
-    assert "Game night" not in (await group.wait_for("yesterday's puzzle")).text
+    assert "game night" not in (await group.wait_for("yesterday's puzzle")).text
 
 
 async def test_player_turns_the_reminder_on_below_the_daily_result(

@@ -6,6 +6,7 @@ import pytest
 
 from engine import redis_keys
 from engine.game.messages import (
+    AdminAction,
     Evening,
     NightCall,
     NightOver,
@@ -15,12 +16,14 @@ from engine.game.messages import (
     RoundOver,
 )
 from engine.game.model import Account
+from engine.game.nights import EVERY_DAY, NightTime
 from engine.game.settings import OFF, ON, Setting
 from engine.service.admin.bans import record_departure
+from engine.service.admin.pause import end_due_pauses
 from engine.service.core.context import Services
 from engine.service.core.directory import register_room
 from engine.service.core.requests import Outcome
-from engine.service.operators.actions import set_room_pause
+from engine.service.operators.actions import set_global_pause, set_room_pause
 from engine.service.play import backlog
 from engine.service.play.evenings import read_called_players
 from engine.service.play.game_nights import end_due_breaks, forget_past_nights
@@ -290,3 +293,65 @@ async def test_announcement_calls_five_players_of_the_previous_night_only(
     await win(night, ANA)
     assert await begin(2) == ["Ana"]
     assert await begin(3) == []
+
+
+async def test_round_that_outlasts_the_night_has_an_ordinary_result(
+    room: Room, calendar: Calendar
+) -> None:
+    await room.choose(Setting.NIGHT, NIGHTLY)
+    calendar.go_to(0, "19:00")
+    await room.post("/newgame 1 day")
+    calendar.go_to(0, "20:00")
+    await run_nights(room)
+    calendar.go_to(1, "11:00")
+    over = await win(room, BEN, ANA)
+    assert over.evening is None
+    assert over.week_leaders
+
+
+async def test_night_that_begins_during_another_extends_it(night: Room, calendar: Calendar) -> None:
+    await win(night, BEN)
+    await night.post("/newgame")
+    await night.choose(Setting.NIGHT, NightTime(EVERY_DAY, 21).encode())
+    await night.post("/pause")
+    calendar.go_to(0, "20:10")
+    await night.post("/resume")
+    calendar.go_to(0, "21:00")
+    await run_nights(night)
+    assert list_table((await win(night, BEN)).evening) == [(1, "Ben", 2)]
+    await night.post("/newgame")
+    assert await read_end(night, calendar) == 120
+
+
+async def test_end_of_a_timed_pause_in_a_break_is_announced(
+    night: Room, calendar: Calendar
+) -> None:
+    await win(night, BEN)
+    await night.post("/pause 15")
+    calendar.go_to(0, "20:16")
+    await end_due_pauses(night.services)
+    assert (await night.messages(AdminAction))[-1].change == "pause_over"
+    assert await run_nights(night)
+
+
+async def test_break_waits_while_all_scoring_is_paused(night: Room, calendar: Calendar) -> None:
+    await win(night, BEN)
+    await set_global_pause(night.services, OLGA, is_paused=True)
+    calendar.go_to(0, "20:01")
+    assert not await run_nights(night)
+    await set_global_pause(night.services, OLGA, is_paused=False)
+    assert await run_nights(night)
+
+
+async def test_night_ends_if_the_game_moves_to_another_topic_in_a_break(
+    services: Services, calendar: Calendar
+) -> None:
+    first, second = (Room(services, thread_id=each, has_topics=True) for each in (7, 8))
+    await first.choose(Setting.NIGHT, NIGHTLY)
+    calendar.go_to(0, "20:00")
+    assert await run_nights(first)
+    await win(first, BEN)
+    await second.choose(Setting.TOPIC, ON)
+    calendar.go_to(0, "20:01")
+    assert not await run_nights(first)
+    assert await first.messages(NightOver)
