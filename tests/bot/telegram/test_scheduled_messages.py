@@ -13,7 +13,7 @@ from engine.service.operators.blocks import set_block
 from engine.service.workers import maintenance, scheduler
 from testbed.fake_telegram import Chat, FakeTelegram, Message, User
 from testbed.room import OLGA
-from testbed.rounds import read_round, start_round
+from testbed.rounds import live_boards, read_round, start_round
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot, wait_until_idle
 from tests.bot.telegram.clock import Clock
@@ -63,7 +63,10 @@ async def test_only_the_first_board_of_a_night_notifies_and_mentions_the_last_pl
     await win(bot, group, ben, ana)
     result = await group.wait_for("The next round starts in 20 s")
     await group.press(ana, result, "▶ Next round")
-    assert (await group.wait_for("I hid a code", 2)).is_silent
+    boards = await wait_until(
+        lambda: [each for each in live_boards(group) if each.id > result.id], "the next board"
+    )
+    assert boards[0].is_silent
     await go_to(22, clock, services)
     last = await group.wait_for("Ben\u2069 wins the evening")
     assert "2 players" in last.text
