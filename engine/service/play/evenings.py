@@ -102,14 +102,12 @@ async def count_night(work: UnitOfWork, room: Room, *, was_idle: bool) -> NightN
 async def _read_table(
     sql: Connection, room: Room, night_id: RoundId, winner_id: PlayerId | None = None
 ) -> tuple[NightWinner, ...]:
-    """Return the top rows without hidden players. ``winner_id`` gets the last one if necessary."""
+    """Return the top rows without hidden players, and that of ``winner_id``."""
     wins = await evenings.list_wins(sql, room, night_id)
     hidden_ids = await bans.find_banned(sql, room.chat_id, [each.player_id for each in wins])
     wins = [each for each in wins if each.player_id not in hidden_ids]
     shown = wins[:_TABLE_ROWS]
-    for each in wins[_TABLE_ROWS:]:
-        if each.player_id == winner_id:
-            shown[-1] = each
+    shown += [each for each in wins[_TABLE_ROWS:] if each.player_id == winner_id]
     names = await players.get_names(sql, [each.player_id for each in shown])
     counts = [each.rounds for each in wins]
     return tuple(

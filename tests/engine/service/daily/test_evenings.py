@@ -260,6 +260,7 @@ async def test_table_has_the_winner_of_the_round_and_no_hidden_player(night: Roo
     assert list_table((await win(night, zoe)).evening) == [
         (1, "Ana", 2),
         (1, "Ben", 2),
+        (3, "Mira", 1),
         (3, "Zoe", 1),
     ]
 
