@@ -27,11 +27,11 @@ async def claim_data_dir(settings: Settings, *, is_chosen: bool) -> None:
     if link is None or settings.database_url is not None:
         return
     here = settings.data_dir.absolute()
-    is_readable = os.access(link / SQLITE_FILE, os.R_OK)
-    if is_readable and await find_sqlite_bot_id(link.readlink()) == settings.tg_bot_id:
+    if os.access(link / SQLITE_FILE, os.R_OK):
         if is_chosen:
             return
-        if not await find_sqlite_bot_id(here):
+        is_empty = not await find_sqlite_bot_id(here)
+        if is_empty and await find_sqlite_bot_id(link.readlink()) == settings.tg_bot_id:
             raise ProgramError(_explain(link.readlink().parent, here.parent), ExitCode.USAGE)
     with suppress(OSError):  # the home directory may be read-only
         link.parent.mkdir(parents=True, exist_ok=True)

@@ -103,6 +103,17 @@ async def test_directory_that_another_bot_has_taken_over_is_replaced(
         await start("third")
 
 
+@pytest.mark.parametrize("is_chosen", [False, True])
+async def test_damaged_first_game_does_not_stop_its_copy(
+    start: Start, tmp_path: Path, *, is_chosen: bool
+) -> None:
+    await start("first")
+    shutil.copytree(tmp_path / "first", tmp_path / "second")
+    (tmp_path / "first/telegram" / SQLITE_FILE).write_text("damaged" * 1_000)
+    await start("second", is_chosen=is_chosen)
+    assert (tmp_path / "second/telegram" / SQLITE_FILE).exists()
+
+
 async def test_bot_starts_if_the_state_directory_cannot_be_created(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
