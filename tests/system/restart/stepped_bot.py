@@ -89,7 +89,7 @@ class SteppedBot:
     async def check_status(self) -> None:
         """Let the webhook ask Telegram for its status, which may fail."""
         with suppress(TelegramError):
-            await self._webhook._check()
+            await self._webhook._attempt_check()
 
     def fail_post(self) -> None:
         """Let the status report that a post has just failed."""

@@ -7,7 +7,7 @@ The exceptions, which docs/reliability.md lists too, are marked here, in ``eveni
 from typing import Final, NamedTuple
 
 import pytest
-from hypothesis import HealthCheck, given, settings, strategies as st
+from hypothesis import HealthCheck, example, given, settings, strategies as st
 
 from bot.settings import Settings
 from engine.service.core.capacity import DEFAULT_CAPACITY
@@ -248,6 +248,12 @@ def draw_conditions(draw: st.DrawFn) -> Conditions:
 
 
 @settings(_SETTINGS)
+@example(
+    conditions=Conditions((Outage(-2, 5),), status_fails=True),
+    sent_s=0,
+    way="tap code",
+    late_way="tap code",
+)
 @given(
     conditions=draw_conditions(),
     sent_s=st.integers(-20, 0) | st.integers(1, 8),

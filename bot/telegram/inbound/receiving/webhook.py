@@ -14,7 +14,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 from telegram import Bot, WebhookInfo
-from telegram.error import BadRequest
+from telegram.error import BadRequest, TelegramError
 
 from bot.bodies import read_body
 from bot.errors import ProgramError
@@ -131,6 +131,9 @@ class Webhook:
         try:
             info = await self._check()
             has_backlog = is_starting and self._has_failed_posts(info)
+        except TelegramError:
+            self._time.record_unknown_status()
+            raise
         finally:
             if not has_backlog:
                 self.backlog_read.set()

@@ -113,6 +113,10 @@ class WebhookTime:
             self._set_time(asked_ms, is_caught_up=True)
         self._advance(_IDLE_SAVE_MS)
 
+    def record_unknown_status(self) -> None:
+        """Assume that updates are pending, because ``getWebhookInfo`` has failed."""
+        self._has_pending = True
+
     def _record_error(self, info: WebhookInfo) -> None:
         if info.last_error_date not in {None, self._error_date}:
             self._failed_ms = self._clock.now_ms()  # Telegram's clock may differ from ours
