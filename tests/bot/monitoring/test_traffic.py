@@ -35,6 +35,12 @@ SCALE = 6
 """Converts the updates of a ten-second window to a rate per minute."""
 
 
+@pytest.fixture(autouse=True)
+def _no_background_beats(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a busy machine, they would move a test's updates out of the window."""
+    monkeypatch.setattr("engine.service.core.heartbeat.BEAT_S", 3_600)
+
+
 def build_message(tg_chat_id: int, thread_id: int = 0, update_id: int = 1) -> dict[str, object]:
     topic = {"message_thread_id": thread_id, "is_topic_message": True} if thread_id else {}
     return {"update_id": update_id, "message": {"chat": {"id": tg_chat_id}, **topic}}
@@ -46,8 +52,9 @@ async def read(services: Services, limit: int = 20, search: str = "") -> Overvie
 
 
 async def test_each_kind_of_rejection_counts_once_and_ranks_its_room_first(
-    services: Services, group: Chat, ben: User
+    services: Services, group: Chat, ben: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("engine.service.core.traffic._WINDOW_MS", 60_000)  # it may take over 10 s
     room = Room(services, group.id)
     await room.post("/newgame")
     await room.post("/pause")
@@ -63,7 +70,7 @@ async def test_each_kind_of_rejection_counts_once_and_ranks_its_room_first(
         await inbox.store(updates)
         await handle_all(services, inbox)
     first, second = (await read(services)).rooms
-    assert (first.tg_chat_id, first.traffic) == (group.id, Rates(804 * SCALE, 803 * SCALE))
+    assert (first.tg_chat_id, first.traffic) == (group.id, Rates(804, 803))
     assert second.guesses.waiting == 1
 
 
