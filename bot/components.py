@@ -33,8 +33,8 @@ from bot.web.miniapp.app import MiniApp
 from bot.web.miniapp.telegram_access import TelegramAccess
 from bot.web.server import serve
 from engine.service.core.context import Services
-from engine.service.core.heartbeat import ProcessEvent
 from engine.service.core.purge import Purger
+from engine.service.core.telemetry.heartbeat import ProcessEvent
 from engine.service.play.intake import GuessIntake
 from engine.service.workers.pool import WorkerPool
 

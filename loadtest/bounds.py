@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Final
 
-from engine.service.core.limits import DEFAULT_CEILING
+from engine.service.core.queues.limits import DEFAULT_CEILING
 from loadtest.conditions import is_busy
 from loadtest.measurements import Measurements, Phase, percentile
 from loadtest.scenarios import MUST_READ_RATE, PLAYER_CAP, UPDATES_PER_POLL

@@ -5,7 +5,7 @@ import sys
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from engine.service.core.limits import DEFAULT_CEILING
+from engine.service.core.queues.limits import DEFAULT_CEILING
 from loadtest.scenarios import (
     BACKLOG,
     BURST,

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import psutil
 
-from engine.service.core.limits import DEFAULT_CEILING
+from engine.service.core.queues.limits import DEFAULT_CEILING
 from loadtest import variants
 from loadtest.specs import RunSpec
 from testbed.installation import Installation, choose_public_settings, find_baseline_python

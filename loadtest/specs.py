@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Final
 
-from engine.service.core.limits import DEFAULT_CEILING
+from engine.service.core.queues.limits import DEFAULT_CEILING
 from loadtest.scenarios import (
     BACKLOG,
     MIN_SAMPLES,

@@ -16,7 +16,7 @@ from bot.errors import ProgramError
 from bot.runtime import installation, startup, valkey_files
 from bot.settings import Settings
 from engine.lanes import REDIS_ERRORS, RedisClient
-from engine.service.core import heartbeat
+from engine.service.core.telemetry import heartbeat
 from engine.store.database import Database
 
 _COMPRESSION_LEVEL: Final = 1

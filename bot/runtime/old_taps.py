@@ -13,7 +13,7 @@ from bot.settings import Settings
 from bot.telegram.inbound.parsing.envelopes import Envelope, read_envelope
 from engine import redis_keys
 from engine.lanes import Lanes, RedisClient, State, write_even_if_full
-from engine.service.core import updates
+from engine.service.core.queues import updates
 
 _EMPTY_UPDATE: Final = b'{"update_id":0}'
 

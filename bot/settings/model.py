@@ -25,7 +25,7 @@ from bot.settings.fields import (
 from bot.settings.storage import reject_if_ephemeral
 from engine.game.model import Limits
 from engine.lanes import clients
-from engine.service.core.limits import DEFAULT_CEILING, SCORING_BATCH, explain_high_ceiling
+from engine.service.core.queues.limits import DEFAULT_CEILING, SCORING_BATCH, explain_high_ceiling
 
 PREFIX: Final = "CODEMOJEX_"
 

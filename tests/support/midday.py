@@ -6,7 +6,7 @@ from typing import Final
 import pytest
 
 from engine.game.days import DAY_MS, HOUR_MS
-from engine.service.core.clock import QueueClock
+from engine.service.core.timing.clock import QueueClock
 from testbed.fake_telegram import chats
 
 _WEEK_MS: Final = 7 * DAY_MS

@@ -13,7 +13,7 @@ from engine.game.model import ChatLocation
 from engine.ids import UPDATE, PlayerId, RoomId
 from engine.lanes import NO_CAP, Job, Lanes, RedisClient, Submission
 from engine.service.core.context import Services
-from engine.service.core.updates import group_of_chat
+from engine.service.core.queues.updates import group_of_chat
 from engine.service.operators import drains
 from engine.service.operators.cutoff import Cutoff
 from engine.service.operators.status import get_room

@@ -15,8 +15,8 @@ from bot.texts.operators import format_age, format_title
 from bot.web.server import listen
 from engine.lanes import RedisClient
 from engine.service.core.context import Services
-from engine.service.core.heartbeat import Processes, ProcessEvent, read_processes
 from engine.service.core.purge import find_size_advice
+from engine.service.core.telemetry.heartbeat import Processes, ProcessEvent, read_processes
 from engine.service.operators.backlogs import LATE_MS
 from engine.service.operators.overview import list_late_rooms
 from engine.service.operators.status import RoomStatus

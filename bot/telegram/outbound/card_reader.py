@@ -26,7 +26,7 @@ from engine.service.core import cards, directory
 from engine.service.core.cards import StaleCard
 from engine.service.core.context import Services
 from engine.service.core.errors import SERVER_ERRORS
-from engine.service.core.metrics import ExceededLimit
+from engine.service.core.telemetry.metrics import ExceededLimit
 from engine.service.daily import groups
 from engine.service.daily.digests import CardView, hide_doubtful, read_card
 

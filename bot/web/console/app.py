@@ -33,9 +33,9 @@ from engine.retries import is_set_within, warn_once_a_minute
 from engine.service.core import directory
 from engine.service.core.context import Services
 from engine.service.core.errors import SERVER_ERRORS, describe_error, is_bug
-from engine.service.core.limits import BadLimitError
-from engine.service.core.metrics import ExceededLimit
+from engine.service.core.queues.limits import BadLimitError
 from engine.service.core.requests import UnknownRoomError
+from engine.service.core.telemetry.metrics import ExceededLimit
 from engine.service.operators.actions import UnknownPlanError
 from engine.service.operators.activity import ActivityCache
 from engine.service.operators.revocations import is_link_revoked, revoke_link

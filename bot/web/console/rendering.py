@@ -10,7 +10,7 @@ from bot.texts import operators
 from bot.web.console.trends import WINDOW_S, Point
 from bot.web.logo import LOGO_URL
 from engine.game.model import LIMITS
-from engine.service.core.limits import SCORING_BATCH
+from engine.service.core.queues.limits import SCORING_BATCH
 
 
 def place_points(history: list[Point], current: float, min_top: float) -> list[tuple[float, float]]:

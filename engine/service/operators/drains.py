@@ -14,8 +14,8 @@ from engine.game.model import Room
 from engine.game.operations import Action, ActionType, Operator
 from engine.ids import PlayerId, RoomId
 from engine.lanes import Lanes, Record
-from engine.service.core import updates
 from engine.service.core.context import Services
+from engine.service.core.queues import updates
 from engine.service.core.work import unit_of_work
 from engine.service.operators.actions import record
 from engine.service.operators.cutoff import Cutoff

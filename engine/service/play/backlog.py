@@ -11,7 +11,7 @@ from engine.ids import RoomId, RoundId
 from engine.lanes import NO_CAP, Job, Record, State
 from engine.service.core.context import Services
 from engine.service.core.errors import log_redis_error
-from engine.service.core.limits import find_ceiling, is_throttled
+from engine.service.core.queues.limits import find_ceiling, is_throttled
 from engine.service.core.requests import Request
 from engine.service.play.payload import GuessPayload, UnreadableGuessError
 

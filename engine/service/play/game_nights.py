@@ -11,9 +11,10 @@ from engine.game.model import ChatLocation, Room, Round
 from engine.game.nights import NIGHT_MS
 from engine.game.rules import SIZES
 from engine.ids import ChatId, RoundId
-from engine.service.core import addresses, updates
+from engine.service.core import addresses
 from engine.service.core.context import Services
-from engine.service.core.watermark import read_watermarks_ms
+from engine.service.core.queues import updates
+from engine.service.core.timing.watermark import read_watermarks_ms
 from engine.service.core.work import UnitOfWork, unit_of_work
 from engine.service.play import evenings
 from engine.service.play.rounds import (

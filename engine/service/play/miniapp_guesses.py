@@ -18,10 +18,10 @@ from engine.game.model import Account, ChatLocation
 from engine.game.request_id import RequestId
 from engine.ids import RoundId
 from engine.lanes import NO_CAP, Submission, write_even_if_full
-from engine.service.core import updates
 from engine.service.core.context import Services
+from engine.service.core.queues import updates
+from engine.service.core.queues.update_metadata import UpdateMetadata
 from engine.service.core.requests import Outcome, Request
-from engine.service.core.update_metadata import UpdateMetadata
 from engine.service.core.work import publish_changes
 from engine.service.play.payload import dedup_key_of
 from engine.service.play.validation import ValidGuess

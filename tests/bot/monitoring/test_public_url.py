@@ -12,7 +12,7 @@ from bot.monitoring.metrics import handle_scrape
 from bot.monitoring.public_url import PublicUrlMonitor
 from bot.web.server import serve
 from engine.service.core.context import Services
-from engine.service.core.heartbeat import ProcessEvent, read_processes
+from engine.service.core.telemetry.heartbeat import ProcessEvent, read_processes
 from testbed.ports import reserve_port
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot, choose_public_address
@@ -49,7 +49,7 @@ async def test_running_bot_reports_its_public_url_in_its_heartbeat(
     services: Services, run_bot: RunBot, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("bot.monitoring.public_url._RECHECK_S", 0.1)
-    monkeypatch.setattr("engine.service.core.heartbeat.BEAT_S", 0.1)
+    monkeypatch.setattr("engine.service.core.telemetry.heartbeat.BEAT_S", 0.1)
 
     async def is_reported() -> bool:
         return ProcessEvent.PUBLIC_URL_UP in (await read_processes(services.redis)).events

@@ -12,10 +12,10 @@ from engine.ids import UPDATE
 from engine.lanes import NO_CAP, Submission
 from engine.service.core.context import Services
 from engine.service.core.directory import register_room
-from engine.service.core.heartbeat import Heartbeat
-from engine.service.core.metrics import Metrics
-from engine.service.core.traffic import MAX_REPORTED, TrafficMeter, sum_traffic
-from engine.service.core.updates import group_of_chat
+from engine.service.core.queues.updates import group_of_chat
+from engine.service.core.telemetry.heartbeat import Heartbeat
+from engine.service.core.telemetry.metrics import Metrics
+from engine.service.core.telemetry.traffic import MAX_REPORTED, TrafficMeter, sum_traffic
 from engine.service.operators.blocks import set_block
 from engine.service.operators.overview import Overview, StrayTraffic, read_overview
 from engine.service.operators.status import Rates, RoomState, read_history
@@ -38,7 +38,7 @@ SCALE = 6
 @pytest.fixture(autouse=True)
 def _no_background_beats(monkeypatch: pytest.MonkeyPatch) -> None:
     """On a busy machine, they would move a test's updates out of the window."""
-    monkeypatch.setattr("engine.service.core.heartbeat.BEAT_S", 3_600)
+    monkeypatch.setattr("engine.service.core.telemetry.heartbeat.BEAT_S", 3_600)
 
 
 def build_message(tg_chat_id: int, thread_id: int = 0, update_id: int = 1) -> dict[str, object]:
@@ -54,7 +54,9 @@ async def read(services: Services, limit: int = 20, search: str = "") -> Overvie
 async def test_each_kind_of_rejection_counts_once_and_ranks_its_room_first(
     services: Services, group: Chat, ben: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("engine.service.core.traffic._WINDOW_MS", 60_000)  # it may take over 10 s
+    monkeypatch.setattr(
+        "engine.service.core.telemetry.traffic._WINDOW_MS", 60_000
+    )  # it may take over 10 s
     room = Room(services, group.id)
     await room.post("/newgame")
     await room.post("/pause")

@@ -3,7 +3,7 @@
 import time
 
 from engine.game.days import DAY_MS
-from engine.service.core.clock import QueueClock
+from engine.service.core.timing.clock import QueueClock
 from testbed.fake_telegram import chats
 from tests.support.midday import find_shift_ms
 

@@ -6,8 +6,8 @@ from redis.asyncio import Redis
 from bot.telegram.client import rate_limiter
 from engine import redis_keys
 from engine.service.core.context import Services
-from engine.service.core.heartbeat import read_processes
-from engine.service.core.metrics import RoomLoad
+from engine.service.core.telemetry.heartbeat import read_processes
+from engine.service.core.telemetry.metrics import RoomLoad
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
 from testbed.room import Room, score_all
 from testbed.rounds import read_round, start_round, tap, wait_for_score

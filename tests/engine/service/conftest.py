@@ -7,7 +7,7 @@ from engine.store.postgres import SERVER_SETTINGS
 @pytest.fixture(autouse=True)
 def no_heartbeat(monkeypatch: pytest.MonkeyPatch) -> None:
     """Disable heartbeats, whose clock sync can move time back by half a round trip."""
-    monkeypatch.setattr("engine.service.core.heartbeat.BEAT_S", 3_600)
+    monkeypatch.setattr("engine.service.core.telemetry.heartbeat.BEAT_S", 3_600)
 
 
 @pytest.fixture(autouse=True)

@@ -9,10 +9,10 @@ from engine import redis_keys
 from engine.game.days import DAY_MS, HOUR_MS
 from engine.game.messages import AdminAction, Digest
 from engine.service.admin.pause import end_due_pauses
-from engine.service.core.clock import QueueClock
 from engine.service.core.context import Services
 from engine.service.core.directory import register_player
 from engine.service.core.requests import Outcome
+from engine.service.core.timing.clock import QueueClock
 from engine.service.daily.rounds import close_past_dailies, read_daily_results
 from engine.service.play.rounds import end_due_rounds
 from engine.service.workers.maintenance import Maintenance

@@ -17,7 +17,7 @@ from bot.telegram.inbound.receiving.polling_lock import PollingLock
 from bot.telegram.inbound.receiving.webhook import Webhook
 from engine.service.admin.pause import end_due_pauses
 from engine.service.core.context import Services
-from engine.service.core.updates import is_urgent
+from engine.service.core.queues.updates import is_urgent
 from engine.service.play.rounds import end_due_rounds
 from testbed.fake_telegram import FakeTelegram
 from testbed.room import score_all

@@ -10,7 +10,7 @@ from sqlalchemy import select
 
 from engine.game.model import Round
 from engine.service.core.context import Services
-from engine.service.core.watermark import Watermark
+from engine.service.core.timing.watermark import Watermark
 from engine.store import rounds
 from engine.store.tables import guesses
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, User

@@ -31,7 +31,7 @@ from engine.game.model import NO_NAME, BoardMessage
 from engine.service.core import cards
 from engine.service.core.context import Services
 from engine.service.core.directory import register_room
-from engine.service.core.heartbeat import read_processes, read_records
+from engine.service.core.telemetry.heartbeat import read_processes, read_records
 from engine.service.workers.delivery import DeliveryWorker
 from engine.store.database import Database
 from engine.store.tables import chats, outbox_messages, rounds

@@ -37,8 +37,8 @@ from engine.service.admin import access, languages
 from engine.service.core import directory
 from engine.service.core.context import Services
 from engine.service.core.deleted import AccountDeletedError
+from engine.service.core.queues.update_metadata import UpdateMetadata
 from engine.service.core.requests import Outcome, Request
-from engine.service.core.update_metadata import UpdateMetadata
 from engine.service.daily.groups import join_group
 from engine.service.play.views import read_own_guesses, read_rules
 

@@ -13,8 +13,8 @@ from engine import ids
 from engine.game.messages import Rejection
 from engine.game.request_id import Press, RequestId, message_request_id
 from engine.game.settings import Choice, MenuPage
-from engine.service.core import updates
-from engine.service.core.update_metadata import UpdateMetadata
+from engine.service.core.queues import updates
+from engine.service.core.queues.update_metadata import UpdateMetadata
 
 _MEMBERSHIP_FIELDS: Final = frozenset(
     {

@@ -16,7 +16,7 @@ from bot.command_parser import find_command, sanitize_input
 from bot.telegram.buttons import callback_data
 from bot.telegram.client.api import Json
 from engine.game.parsing import OMITTED
-from engine.service.core.update_metadata import UpdateMetadata
+from engine.service.core.queues.update_metadata import UpdateMetadata
 
 ALLOWED_UPDATES: Final = ("message", "callback_query", "my_chat_member", "chat_member")
 """The kinds of update that we ask Telegram for. ``sanitize_update`` keeps no others."""

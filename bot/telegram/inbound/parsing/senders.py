@@ -12,9 +12,9 @@ from bot.texts.translations import find_language
 from engine.game.messages import Rejection
 from engine.game.model import Account, ChatLocation, Room
 from engine.game.request_id import Press, message_request_id
+from engine.service.core.queues.update_metadata import UpdateMetadata
 from engine.service.core.requests import Request
-from engine.service.core.traffic import find_thread_id
-from engine.service.core.update_metadata import UpdateMetadata
+from engine.service.core.telemetry.traffic import find_thread_id
 from engine.service.play.validation import TypedText
 
 REJECTION_FORMAT: Final = TypeAdapter(Rejection)

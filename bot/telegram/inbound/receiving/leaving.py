@@ -15,8 +15,9 @@ from telegram.error import BadRequest, ChatMigrated, Forbidden
 from bot.telegram.client.api import is_supergroup
 from bot.telegram.client.retries import attempt_call, retry_telegram
 from bot.telegram.inbound.routing.blocklist import Blocklist
-from engine.service.core import chats, tasks, updates
+from engine.service.core import chats, tasks
 from engine.service.core.context import Services
+from engine.service.core.queues import updates
 from engine.service.operators import blocks
 
 _INTERVAL_S: Final = 1

@@ -19,8 +19,8 @@ from bot.telegram.client.retries import attempt_call, retry_telegram
 from bot.telegram.inbound.receiving.polling_lock import build_polling_lock
 from engine import redis_keys
 from engine.lanes import REDIS_ERRORS, RedisClient, write_even_if_full
-from engine.service.core import heartbeat
 from engine.service.core.tasks import cancel_on_stop
+from engine.service.core.telemetry import heartbeat
 
 PATH: Final = "/telegram"
 _LEASE_MS: Final = 30_000

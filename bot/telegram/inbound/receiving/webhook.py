@@ -28,8 +28,8 @@ from bot.telegram.inbound.routing.inbox import Inbox
 from engine.batcher import Batcher
 from engine.retries import warn_once_a_minute
 from engine.service.core.context import Services
-from engine.service.core.metrics import ExceededLimit
 from engine.service.core.tasks import repeat
+from engine.service.core.telemetry.metrics import ExceededLimit
 
 _RETRY_AFTER: Final = {"Retry-After": "2"}
 """Response header that asks Telegram to retry the update soon.

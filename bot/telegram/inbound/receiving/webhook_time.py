@@ -17,9 +17,9 @@ from bot.telegram.inbound.routing.inbox import Inbox
 from bot.telegram.inbound.routing.lost_presses import NEARLY_FULL
 from bot.telegram.inbound.routing.stream import PRESS_LIFETIME_MS, mark_if_late
 from engine.service.core.context import Services
-from engine.service.core.traffic import locate_update
-from engine.service.core.update_metadata import UpdateMetadata
-from engine.service.core.watermark import save_chat_watermark
+from engine.service.core.queues.update_metadata import UpdateMetadata
+from engine.service.core.telemetry.traffic import locate_update
+from engine.service.core.timing.watermark import save_chat_watermark
 
 CONNECTIONS: Final = 100
 CHECK_S: Final = 4

@@ -6,7 +6,7 @@ from typing import Final
 from bot.telegram.client.api import Json, is_supergroup
 from engine.service.core import tasks
 from engine.service.core.context import Services
-from engine.service.core.metrics import ExceededLimit
+from engine.service.core.telemetry.metrics import ExceededLimit
 from engine.service.operators import blocks
 
 _INTERVAL_S: Final = 1

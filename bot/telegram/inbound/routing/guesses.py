@@ -25,8 +25,8 @@ from engine.game import parsing
 from engine.game.messages import Rejection
 from engine.game.model import Ban, ChatLocation
 from engine.service.core.context import Services
+from engine.service.core.queues.update_metadata import UpdateMetadata
 from engine.service.core.requests import Outcome, Request
-from engine.service.core.update_metadata import UpdateMetadata
 from engine.service.play import intake, miniapp_guesses, validation
 from engine.service.play.miniapp_guesses import MiniAppGuess
 from engine.service.play.validation import GuessContext, TypedText, ValidGuess

@@ -23,10 +23,10 @@ from engine.game.request_id import Press
 from engine.ids import RoundId
 from engine.service.admin.languages import read_chosen_languages
 from engine.service.core import directory
-from engine.service.core.clock import QueueClock
 from engine.service.core.context import Services
+from engine.service.core.queues.update_metadata import UpdateMetadata
 from engine.service.core.requests import Outcome, Request
-from engine.service.core.update_metadata import UpdateMetadata
+from engine.service.core.timing.clock import QueueClock
 from engine.service.play import rejections
 from engine.service.play.validation import GuessContext
 

@@ -15,7 +15,7 @@ from engine import redis_keys
 from engine.lanes import write_even_if_full
 from engine.redis_keys import DRAFT_TTL_S
 from engine.service.core.context import Services
-from engine.service.core.update_metadata import UpdateMetadata
+from engine.service.core.queues.update_metadata import UpdateMetadata
 
 NEARLY_FULL: Final = 90_000
 """Telegram holds at most 100,000 updates. Those that don't fit get no ID, and leave no gap."""

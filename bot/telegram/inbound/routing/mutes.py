@@ -11,7 +11,7 @@ from cachetools import TTLCache
 
 from bot.telegram.client.api import Json
 from bot.telegram.inbound.parsing.envelopes import Envelope
-from engine.service.core.update_metadata import UpdateMetadata
+from engine.service.core.queues.update_metadata import UpdateMetadata
 
 
 class _Status(NamedTuple):

@@ -11,8 +11,8 @@ from engine.game.model import Account
 from engine.game.request_id import flood_request_id
 from engine.service.admin.access import is_ignored
 from engine.service.core.context import Services
-from engine.service.core.metrics import ExceededLimit
 from engine.service.core.requests import Request, notify_of_flood
+from engine.service.core.telemetry.metrics import ExceededLimit
 
 
 class OverflowReporter:

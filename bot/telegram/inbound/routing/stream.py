@@ -12,7 +12,7 @@ from bot.telegram.inbound.routing.lost_presses import Losses, LostPresses
 from engine import redis_keys
 from engine.lanes import write_even_if_full
 from engine.service.core.context import Services
-from engine.service.core.update_metadata import UpdateMetadata
+from engine.service.core.queues.update_metadata import UpdateMetadata
 
 PRESS_LIFETIME_MS: Final = 150_000
 """Telegram discards a button press after this long."""

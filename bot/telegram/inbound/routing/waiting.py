@@ -14,9 +14,9 @@ from typing import NamedTuple
 
 from bot.telegram.inbound.parsing.envelopes import Envelope, read_envelope
 from engine.game.messages import Rejection
-from engine.service.core import updates
 from engine.service.core.capacity import Capacity
 from engine.service.core.context import Services
+from engine.service.core.queues import updates
 from engine.service.play.validation import GuessContext, ValidGuess
 
 type CheckResult = ValidGuess | Rejection | None

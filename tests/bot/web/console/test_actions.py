@@ -14,7 +14,7 @@ from engine.lanes import State, Submission
 from engine.service.core.chats import close_chat
 from engine.service.core.context import Services
 from engine.service.core.directory import register_private_room, register_room
-from engine.service.core.updates import group_of_chat
+from engine.service.core.queues.updates import group_of_chat
 from engine.service.operators import actions
 from engine.service.operators.blocks import UNKNOWN_TITLE, read_blocked_groups, set_block
 from engine.service.operators.status import count_waiting, list_waiting_players, read_dead_by_room

@@ -12,7 +12,7 @@ from demo.local_access import LocalAccess
 from engine.game.model import Account, ChatLocation
 from engine.service.core.context import Services
 from engine.service.core.directory import register_room
-from engine.service.core.metrics import ExceededLimit
+from engine.service.core.telemetry.metrics import ExceededLimit
 from engine.service.play.intake import GuessIntake
 
 

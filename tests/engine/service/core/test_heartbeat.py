@@ -5,8 +5,8 @@ from collections.abc import Callable
 
 from engine import redis_keys
 from engine.service.core.context import Services
-from engine.service.core.heartbeat import HeartbeatRecord, Processes
-from engine.service.core.metrics import ExceededLimit, RoomLoad
+from engine.service.core.telemetry.heartbeat import HeartbeatRecord, Processes
+from engine.service.core.telemetry.metrics import ExceededLimit, RoomLoad
 from tests.support.services import report_process
 
 

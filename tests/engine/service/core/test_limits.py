@@ -9,7 +9,7 @@ from engine.game.model import Limits
 from engine.ids import JOB
 from engine.lanes import NO_CAP, Submission
 from engine.service.core.context import Services
-from engine.service.core.limits import SCORING_BATCH, find_effective_limits
+from engine.service.core.queues.limits import SCORING_BATCH, find_effective_limits
 from engine.service.operators.actions import set_plan, set_room_limits
 from engine.service.workers.maintenance import Maintenance
 from testbed.room import OLGA

@@ -162,7 +162,7 @@ async def test_deleteme_removes_the_name_from_results_that_share_a_row(room: Roo
 async def test_scored_guesses_are_counted_by_plan_with_a_limited_number_of_labels(
     room: Room, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("engine.service.core.metrics._MAX_PLANS", 2)
+    monkeypatch.setattr("engine.service.core.telemetry.metrics._MAX_PLANS", 2)
     services = room.services
     await room.post("/newgame")
     room_id = (await room.round()).room_id

@@ -6,7 +6,7 @@ from bot.runtime.startup import open_services
 from bot.settings import load_settings
 from engine.game.model import Account
 from engine.service.core.context import Services
-from engine.service.core.updates import group_of_chat
+from engine.service.core.queues.updates import group_of_chat
 from engine.service.play.intake import GuessIntake
 from engine.service.workers.scoring import score_guesses
 from engine.service.workers.timing import record_latencies

@@ -12,8 +12,8 @@ from bot.telegram.inbound.parsing.envelopes import Envelope, UpdateKind, read_en
 from engine.game.model import Account
 from engine.service.core.context import Services
 from engine.service.core.directory import read_player
-from engine.service.core.update_metadata import UpdateMetadata
-from engine.service.core.updates import group_of_chat, urgent_group_of_chat
+from engine.service.core.queues.update_metadata import UpdateMetadata
+from engine.service.core.queues.updates import group_of_chat, urgent_group_of_chat
 from engine.store.tables import metadata
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.room import Room, score_all

@@ -18,8 +18,8 @@ from bot.telegram.inbound.receiving.polling import Poller
 from bot.telegram.inbound.receiving.polling_lock import LOCK_S
 from bot.telegram.inbound.routing.blocklist import Blocklist
 from engine.service.core.capacity import Capacity
-from engine.service.core.metrics import Metrics
-from engine.service.core.watermark import Watermark
+from engine.service.core.telemetry.metrics import Metrics
+from engine.service.core.timing.watermark import Watermark
 
 _MAX_S: Final = 900
 _CALL_TIMEOUT_S: Final = 10

@@ -15,7 +15,7 @@ from bot.telegram.client.api import Json
 from bot.telegram.inbound.receiving.rates import MAX_KEYS
 from bot.telegram.inbound.receiving.shedding import Shedder
 from engine.service.core.capacity import DEFAULT_CAPACITY
-from engine.service.core.metrics import Metrics
+from engine.service.core.telemetry.metrics import Metrics
 
 FULL_POLL = DEFAULT_CAPACITY.poll_size
 

@@ -14,7 +14,7 @@ from bot.telegram.client.api import Json, open_bot
 from bot.telegram.inbound.receiving.shedding import Shedder
 from engine.game.operations import RoomFilter
 from engine.service.core.context import Services
-from engine.service.core.metrics import ExceededLimit, Metrics
+from engine.service.core.telemetry.metrics import ExceededLimit, Metrics
 from engine.service.operators.overview import read_overview
 from engine.service.operators.status import RoomState
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, User

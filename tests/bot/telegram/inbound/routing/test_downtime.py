@@ -14,7 +14,7 @@ from engine.game.model import Account
 from engine.service.admin.bans import record_mute
 from engine.service.admin.pause import end_due_pauses
 from engine.service.core.context import Services
-from engine.service.core.watermark import Watermark
+from engine.service.core.timing.watermark import Watermark
 from engine.service.daily.rounds import close_past_dailies
 from engine.service.operators.actions import set_room_limits
 from engine.service.play import intake

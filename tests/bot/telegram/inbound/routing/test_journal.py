@@ -24,7 +24,7 @@ from engine.redis_keys import JOURNAL, POLLING_LOCK
 from engine.service.core.capacity import DEFAULT_CAPACITY
 from engine.service.core.context import Services
 from engine.service.core.directory import read_player
-from engine.service.core.heartbeat import ProcessEvent
+from engine.service.core.telemetry.heartbeat import ProcessEvent
 from engine.store.tables import guesses
 from testbed.fake_telegram import AUTO_FORWARD, Chat, FakeTelegram, Fault, User
 from testbed.room import Room, score_all

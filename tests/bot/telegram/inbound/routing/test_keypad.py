@@ -18,7 +18,7 @@ from engine.game.messages import RoundOver
 from engine.game.model import Account
 from engine.service.core.chats import close_chat
 from engine.service.core.directory import read_room_at
-from engine.service.core.update_metadata import UpdateMetadata
+from engine.service.core.queues.update_metadata import UpdateMetadata
 from engine.service.operators.actions import set_room_limits
 from engine.service.play import intake
 from testbed.fake_telegram import Chat, User

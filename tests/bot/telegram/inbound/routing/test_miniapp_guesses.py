@@ -8,7 +8,7 @@ import pytest
 
 from bot.telegram.inbound.routing.inbox import Inbox
 from engine.lanes import State, Submission
-from engine.service.core import updates
+from engine.service.core.queues import updates
 from testbed.fake_telegram import Chat
 from testbed.http_client import open_http
 from testbed.miniapp import MiniAppClient

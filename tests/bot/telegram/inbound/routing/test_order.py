@@ -11,8 +11,8 @@ from engine.game.days import DAY_MS
 from engine.game.messages import Reason, Rejection, RoundOver
 from engine.game.model import Account
 from engine.service.core.context import Services
-from engine.service.core.updates import group_of_chat
-from engine.service.core.watermark import Watermark
+from engine.service.core.queues.updates import group_of_chat
+from engine.service.core.timing.watermark import Watermark
 from engine.service.play.rounds import end_due_rounds
 from engine.store import rounds
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, User

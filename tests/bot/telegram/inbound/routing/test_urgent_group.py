@@ -8,7 +8,7 @@ from bot.telegram.inbound.routing.inbox import Inbox
 from engine.game.messages import HelpPage, Rejection
 from engine.service.core.context import Services
 from engine.service.core.directory import read_room_at
-from engine.service.core.updates import urgent_group_of_chat
+from engine.service.core.queues.updates import urgent_group_of_chat
 from engine.service.operators.actions import set_room_limits
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.room import OLGA, Room, score_all

@@ -12,8 +12,8 @@ from typing import Any, Final
 from engine import ids
 from engine.lanes import Lanes, Record, State
 from engine.service.core.context import Services
-from engine.service.core.traffic import locate_update
-from engine.service.core.update_metadata import UpdateMetadata
+from engine.service.core.queues.update_metadata import UpdateMetadata
+from engine.service.core.telemetry.traffic import locate_update
 
 BATCH: Final = 100
 """Maximum number of updates claimed in one batch."""

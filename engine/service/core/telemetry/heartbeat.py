@@ -17,9 +17,9 @@ from pydantic import TypeAdapter
 from engine import ids, redis_keys
 from engine.lanes import REDIS_ERRORS, RedisClient, write_even_if_full
 from engine.service.core import tasks
-from engine.service.core.clock import QueueClock
-from engine.service.core.metrics import LatencyHistogram, Metrics, RoomLoad
-from engine.service.core.traffic import ReportedTraffic
+from engine.service.core.telemetry.metrics import LatencyHistogram, Metrics, RoomLoad
+from engine.service.core.telemetry.traffic import ReportedTraffic
+from engine.service.core.timing.clock import QueueClock
 
 BEAT_S: Final = 5
 _CRASHED_MS: Final = 3 * BEAT_S * 1_000

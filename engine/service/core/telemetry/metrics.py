@@ -10,7 +10,7 @@ import prometheus_client as prometheus
 
 from engine.game.messages import GuessOutcome
 from engine.game.model import Room
-from engine.service.core.traffic import TrafficMeter
+from engine.service.core.telemetry.traffic import TrafficMeter
 
 _GUESSES: Final = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000)
 _SECONDS: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300)

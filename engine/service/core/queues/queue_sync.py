@@ -11,10 +11,10 @@ from typing import Final, NamedTuple
 
 from engine.game.model import Limits, Room, Round
 from engine.ids import RoomId
-from engine.service.core.clock import QueueClock
 from engine.service.core.context import Services
-from engine.service.core.limits import find_ceiling
-from engine.service.core.updates import group_of_chat
+from engine.service.core.queues.limits import find_ceiling
+from engine.service.core.queues.updates import group_of_chat
+from engine.service.core.timing.clock import QueueClock
 from engine.store import rooms, rounds
 
 _SYNC_BATCH_SIZE: Final = 200

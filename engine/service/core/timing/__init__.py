@@ -1,0 +1,1 @@
+"""The shared clock, and the watermark that deadlines wait for."""
