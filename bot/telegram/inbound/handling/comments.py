@@ -9,7 +9,7 @@ from typing import NoReturn
 from telegram import Message
 from telegram.constants import ChatType
 
-from bot.commands import Command, Query
+from bot.commands.table import Command, Query
 from engine.game.messages import Reason, RejectedError
 from engine.game.request_id import is_typed
 from engine.service.admin import access

@@ -7,9 +7,9 @@ from cachetools import TTLCache
 from telegram import CallbackQuery, MaybeInaccessibleMessage, Message
 from telegram.constants import ChatType
 
-from bot.command_parser import find_button, find_command
-from bot.commands import Button
-from bot.dispatcher import CommandDispatcher
+from bot.commands.dispatcher import CommandDispatcher
+from bot.commands.parser import find_button, find_command
+from bot.commands.table import Button
 from bot.quotas import QuotaExceededError
 from bot.telegram.buttons import callback_data, links
 from bot.telegram.client import boards

@@ -4,8 +4,8 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import Final, Self
 
-from bot.command_parser import find_button, find_command, find_explicit_guess
-from bot.commands import Button, Check
+from bot.commands.parser import find_button, find_command, find_explicit_guess
+from bot.commands.table import Button, Check
 from bot.telegram.buttons import callback_data
 from bot.telegram.client.api import Json
 from bot.telegram.inbound.parsing.senders import REJECTION_FORMAT, find_sender, is_automated

@@ -12,7 +12,7 @@ from typing import Final
 import structlog
 from telegram.constants import ChatType, MessageAttachmentType
 
-from bot.command_parser import find_command, sanitize_input
+from bot.commands.parser import find_command, sanitize_input
 from bot.telegram.buttons import callback_data
 from bot.telegram.client.api import Json
 from engine.game.parsing import OMITTED

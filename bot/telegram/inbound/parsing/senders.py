@@ -5,7 +5,7 @@ from typing import Final
 from pydantic import TypeAdapter
 from telegram.constants import ChatID, ChatType
 
-from bot.command_parser import find_explicit_guess
+from bot.commands.parser import find_explicit_guess
 from bot.telegram.client.api import Json
 from bot.texts.names import clean_name
 from bot.texts.translations import find_language

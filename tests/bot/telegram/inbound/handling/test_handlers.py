@@ -27,7 +27,7 @@ async def test_malformed_updates_do_not_block_others(
 async def test_poison_update_is_skipped_when_servers_are_healthy(
     group: Chat, ana: User, monkeypatch: pytest.MonkeyPatch, error: type[Exception]
 ) -> None:
-    monkeypatch.setattr("bot.commands.open_round", AsyncMock(side_effect=error))
+    monkeypatch.setattr("bot.commands.table.open_round", AsyncMock(side_effect=error))
     await group.send(ana, "/newgame")
     await group.send(ana, "/rules")
     await group.wait_for("The rules")

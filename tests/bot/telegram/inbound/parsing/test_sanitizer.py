@@ -1,7 +1,7 @@
 import pytest
 from telegram import Update
 
-from bot.command_parser import sanitize_input
+from bot.commands.parser import sanitize_input
 from bot.telegram.inbound.parsing.sanitizer import sanitize_update
 
 

@@ -263,7 +263,7 @@ async def test_guess_that_was_rejected_in_its_turn_is_not_judged_again_after_a_c
         raise SystemExit
 
     with monkeypatch.context() as patch:
-        patch.setattr("bot.commands.show_menu", crash)
+        patch.setattr("bot.commands.table.show_menu", crash)
         with pytest.raises(SystemExit):
             await inbox.worker._handle_group(jobs)
     await lanes.release(jobs)

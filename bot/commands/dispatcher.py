@@ -1,7 +1,7 @@
 """Dispatches text messages to a command handler, or explains why a guess was rejected."""
 
-from bot.command_parser import parse_command
-from bot.commands import COMMANDS_BY_NAME, Check, Command, Invocation, Query
+from bot.commands.parser import parse_command
+from bot.commands.table import COMMANDS_BY_NAME, Check, Command, Invocation, Query
 from engine.game.messages import Reason, RejectedError
 from engine.game.model import Account
 from engine.game.request_id import is_typed

@@ -3,7 +3,7 @@
 import re
 from typing import Final, NamedTuple
 
-from bot.commands import COMMANDS_BY_NAME, Button, Check, Command, Query
+from bot.commands.table import COMMANDS_BY_NAME, Button, Check, Command, Query
 from engine.game import parsing
 
 _COMMAND: Final = re.compile(r"/(\w+)(?:@(\w+))?\s*(.*)", re.ASCII | re.DOTALL)
