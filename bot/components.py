@@ -13,7 +13,7 @@ from telegram.error import TelegramError
 from bot.monitoring import notifier
 from bot.monitoring.health import Health
 from bot.monitoring.public_url import PublicUrlMonitor
-from bot.runtime import valkey_files
+from bot.runtime.valkey import aof
 from bot.settings import Settings
 from bot.telegram.client.profile import BotProfile
 from bot.telegram.client.telegram_client import TelegramClient
@@ -72,7 +72,7 @@ class Components:
         purger = Purger(
             services,
             is_redis_embedded=settings.redis_url is None,
-            corrupt_copy=settings.data_dir / valkey_files.COPY,
+            corrupt_copy=settings.data_dir / aof.COPY,
         )
         remover = MessageRemover(services, self._client)
         card_editor = CardEditor(services, self._client, messenger)

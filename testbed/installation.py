@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import Final, Self
 
 from bot.errors import ProgramError
-from bot.runtime.valkey import EmbeddedValkey, end_with_this_process
+from bot.runtime.valkey import EmbeddedValkey
+from bot.runtime.valkey.embedded import end_with_this_process
 from testbed.ports import reserve_port
 from testbed.servers.postgres import PostgresServer, read_last_line
 

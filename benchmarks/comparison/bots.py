@@ -21,7 +21,8 @@ from benchmarks.plain import game
 from benchmarks.players import Group
 from benchmarks.processes import read_cpu_s
 from bot.errors import ProgramError
-from bot.runtime.valkey import EmbeddedValkey, end_with_this_process
+from bot.runtime.valkey import EmbeddedValkey
+from bot.runtime.valkey.embedded import end_with_this_process
 from bot.web.server import raise_file_limit
 from engine.store.database import Database
 from testbed.fake_telegram import FakeTelegram

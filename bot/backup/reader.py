@@ -24,8 +24,8 @@ from bot.backup.export import describe_tables
 from bot.backup.progress import read_with_progress
 from bot.backup.scratch import make_scratch_folder
 from bot.errors import ExitCode, ProgramError
-from bot.runtime import valkey
 from bot.runtime.startup import SQLITE_FILE
+from bot.runtime.valkey import embedded
 from bot.settings import Settings
 from engine.lanes.clients import connect
 from engine.store import installation
@@ -112,9 +112,9 @@ class Backup:
             "sanitize-dump-payload": "yes",
         }
         self._zip.extract(formats.SNAPSHOT, folder)
-        binary = self._settings.find_valkey_server() or valkey.provide_server()
+        binary = self._settings.find_valkey_server() or embedded.provide_server()
         try:
-            with valkey.EmbeddedValkey(folder, binary=binary, options=options) as server:
+            with embedded.EmbeddedValkey(folder, binary=binary, options=options) as server:
                 asyncio.run(save_keys(server.url))
         except ProgramError as error:
             raise ProgramError(

@@ -13,7 +13,8 @@ from bot.backup.export import Snapshot, open_snapshot
 from bot.backup.formats import KEYS, MANIFEST, Manifest, SavedTable, name_member
 from bot.backup.scratch import create_whole
 from bot.errors import ProgramError
-from bot.runtime import installation, startup, valkey_files
+from bot.runtime import installation, startup
+from bot.runtime.valkey import aof
 from bot.settings import Settings
 from engine.lanes import REDIS_ERRORS, RedisClient
 from engine.service.core.telemetry import heartbeat
@@ -31,7 +32,7 @@ def check_data_dir(settings: Settings) -> None:
             f"no game data found at {database}; run this command from the same directory as "
             f"`codemojex up`, or {installation.advise_on_database(settings)}"
         )
-    if settings.redis_url is None and not (settings.data_dir / valkey_files.FOLDER).exists():
+    if settings.redis_url is None and not (settings.data_dir / aof.FOLDER).exists():
         raise ProgramError(
             f"{settings.data_dir.absolute()} has no embedded Valkey; set REDIS_URL and "
             "CODEMOJEX_DATA_DIR as for the bot"
@@ -64,7 +65,7 @@ async def save(settings: Settings, redis_url: str, file: Path, *, is_stopped: bo
 
 async def _reject_wrong_redis(settings: Settings, redis: RedisClient) -> None:
     """Raise ``ProgramError`` if REDIS_URL was set for a move that hasn't happened yet."""
-    has_embedded = (settings.data_dir / valkey_files.FOLDER).exists()
+    has_embedded = (settings.data_dir / aof.FOLDER).exists()
     if settings.redis_url and has_embedded and not await redis_dump.has_game(redis):
         raise ProgramError(
             f"Redis at {settings.redis_name} has no game data, but {settings.data_dir.absolute()} "

@@ -6,7 +6,7 @@ usage: ``python -m testbed.servers.biome check [--write]``
 import os
 import sys
 
-from bot.runtime.programs import InstallError
+from bot.runtime.valkey.programs import InstallError
 from testbed.servers.tools import BIOME
 
 if __name__ == "__main__":

@@ -9,7 +9,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from bot.runtime.programs import InstallError, run_installer
+from bot.runtime.valkey.programs import InstallError, run_installer
 
 CHROMIUM_PACKAGES: Final = (
     "chromium-headless-shell",

@@ -5,9 +5,9 @@ import asyncio
 
 import rattler
 
-from bot.runtime.conda_installer import CHANNEL, LOCKED_PLATFORM
-from bot.runtime.programs import CondaPackage
-from bot.runtime.valkey import VALKEY
+from bot.runtime.valkey.conda_installer import CHANNEL, LOCKED_PLATFORM
+from bot.runtime.valkey.embedded import VALKEY
+from bot.runtime.valkey.programs import CondaPackage
 from testbed.servers.tools import BIOME, POSTGRES, REDIS_7
 
 

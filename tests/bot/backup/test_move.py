@@ -26,7 +26,7 @@ from bot.process import serve_telegram
 from bot.runtime.installation import read_installation
 from bot.runtime.startup import connect_database, open_services
 from bot.runtime.valkey import EmbeddedValkey
-from bot.runtime.valkey_files import FOLDER
+from bot.runtime.valkey.aof import FOLDER
 from bot.settings import load_settings
 from engine import redis_keys
 from engine.lanes import State

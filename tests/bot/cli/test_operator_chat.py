@@ -7,7 +7,7 @@ from subprocess import Popen
 import pytest
 from redis import Redis
 
-from bot.runtime.valkey import find_running_valkey
+from bot.runtime.valkey.embedded import find_running_valkey
 from testbed.fake_telegram import FakeTelegram, Fault
 from testbed.waiting import wait_until
 from tests.bot.cli.program import run

@@ -11,7 +11,7 @@ from subprocess import Popen
 
 import pytest
 
-from bot.runtime.valkey import find_running_valkey
+from bot.runtime.valkey.embedded import find_running_valkey
 from testbed.fake_telegram import FakeTelegram
 from testbed.rounds import list_keys
 from testbed.waiting import wait_until

@@ -17,9 +17,9 @@ from redis.backoff import NoBackoff
 from redis.exceptions import RedisError
 
 from bot.errors import ProgramError
-from bot.runtime import valkey, valkey_guard
 from bot.runtime.startup import watch_server
-from bot.runtime.valkey import EmbeddedValkey, find_running_valkey, provide_server
+from bot.runtime.valkey import EmbeddedValkey, embedded, guard
+from bot.runtime.valkey.embedded import find_running_valkey, provide_server
 from testbed.waiting import TIMEOUT_S, wait_until
 from tests.support.cleanup import is_running
 
@@ -115,12 +115,12 @@ async def test_process_exits_if_server_is_unreachable_and_restarts_without_data_
         server.check_reachable()
         assert server.pid is not None
         if accident is None:
-            monkeypatch.setattr(valkey, "_EXIT_S", 0.05)
+            monkeypatch.setattr(embedded, "_EXIT_S", 0.05)
             await asyncio.to_thread(os.unlink, server.url.removeprefix("unix://"))
         else:
             os.kill(server.pid, accident)
         if accident is signal.SIGSTOP:
-            monkeypatch.setattr(valkey, "_FROZEN_S", 0.05)
+            monkeypatch.setattr(embedded, "_FROZEN_S", 0.05)
         with pytest.raises(ProgramError, match=f"{error}.*; restart"):
             await asyncio.wait_for(watch_server(server, asyncio.Event()), TIMEOUT_S)
     with EmbeddedValkey(tmp_path) as server:
@@ -145,7 +145,7 @@ async def test_exit_is_reported_when_a_stopping_server_has_already_removed_its_s
 def test_frozen_server_does_not_block_the_exit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(valkey, "_FROZEN_S", 0.05)
+    monkeypatch.setattr(embedded, "_FROZEN_S", 0.05)
     with EmbeddedValkey(tmp_path) as server:
         assert server.pid is not None
         os.kill(server.pid, signal.SIGSTOP)
@@ -153,7 +153,7 @@ def test_frozen_server_does_not_block_the_exit(
 
 
 def test_startup_fails_on_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(valkey, "_MIN_FREE_BYTES", sys.maxsize)
+    monkeypatch.setattr(embedded, "_MIN_FREE_BYTES", sys.maxsize)
     with pytest.raises(ProgramError, match="is full; free up space outside"):
         EmbeddedValkey(tmp_path).__enter__()
 
@@ -162,7 +162,7 @@ def test_startup_fails_on_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 async def test_server_exits_when_its_parent_is_killed(
     tmp_path: Path, owner: subprocess.Popen[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(valkey, "_LOCK_S", TIMEOUT_S)  # a busy disk slows the server's last write
+    monkeypatch.setattr(embedded, "_LOCK_S", TIMEOUT_S)  # a busy disk slows the server's last write
     assert owner.stdout is not None
     pid = int(owner.stdout.readline())
     url = find_running_valkey(tmp_path)
@@ -182,7 +182,7 @@ def test_data_directory_cannot_be_used_by_two_servers(
 ) -> None:
     assert owner.stdout is not None
     owner.stdout.readline()
-    monkeypatch.setattr(valkey, "_LOCK_S", 0.0)
+    monkeypatch.setattr(embedded, "_LOCK_S", 0.0)
     with pytest.raises(ProgramError, match=rf"{tmp_path} .* process {owner.pid}.*still be exiting"):
         EmbeddedValkey(tmp_path).__enter__()
 
@@ -199,8 +199,8 @@ def test_startup_failure_is_reported_in_one_line(tmp_path: Path) -> None:
 
 async def test_guard_process_stops_the_server_when_stdin_closes(tmp_path: Path) -> None:
     command = ["/bin/sh", "-c", f"echo $$ > {tmp_path}/pid; exec sleep 60"]
-    guard = [sys.executable, valkey_guard.__file__, "stdin", "0", *command]
-    with subprocess.Popen(guard, stdin=subprocess.PIPE) as process:  # noqa: ASYNC220 - starts at once
+    guarded = [sys.executable, guard.__file__, "stdin", "0", *command]
+    with subprocess.Popen(guarded, stdin=subprocess.PIPE) as process:  # noqa: ASYNC220 - starts at once
         written = tmp_path / "pid"
         pid = int(
             await wait_until(lambda: written.exists() and written.read_text(), "the command runs")

@@ -12,8 +12,9 @@ import pytest
 from redis import Redis
 
 from bot.errors import ProgramError
-from bot.runtime.valkey import EmbeddedValkey, provide_server
-from bot.runtime.valkey_files import COPY, FOLDER
+from bot.runtime.valkey import EmbeddedValkey
+from bot.runtime.valkey.aof import COPY, FOLDER
+from bot.runtime.valkey.embedded import provide_server
 from tests.support.bugs import capture_logs
 
 Damage = Callable[[bytes], bytes] | None

@@ -14,7 +14,8 @@ from dotenv import dotenv_values
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from bot.runtime.valkey import VALKEY, EmbeddedValkey
+from bot.runtime.valkey import EmbeddedValkey
+from bot.runtime.valkey.embedded import VALKEY
 from bot.settings import Settings
 from bot.settings.model import PREFIX
 from bot.web.server import serve

@@ -11,7 +11,7 @@ from typing import Final
 import httpx
 import pytest
 
-from bot.runtime.valkey import provide_server
+from bot.runtime.valkey.embedded import provide_server
 from testbed.fake_telegram import FakeTelegram
 from testbed.http_client import open_http
 from testbed.installation import choose_public_settings

@@ -10,7 +10,7 @@ from typing import Final
 
 import pytest
 
-from bot.runtime.valkey import provide_server
+from bot.runtime.valkey.embedded import provide_server
 from testbed.fake_telegram import FakeTelegram
 
 pytestmark = pytest.mark.slow

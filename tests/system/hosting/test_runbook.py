@@ -11,7 +11,8 @@ import asyncpg
 import pytest
 
 from bot.runtime.startup import open_database, open_services
-from bot.runtime.valkey import EmbeddedValkey, provide_server
+from bot.runtime.valkey import EmbeddedValkey
+from bot.runtime.valkey.embedded import provide_server
 from bot.settings import load_settings
 from migrations.schema import WrongSchemaError
 from testbed.room import Room, score_all

@@ -19,8 +19,8 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from bot.errors import ProgramError
-from bot.runtime import valkey_files
-from bot.runtime.programs import CondaPackage, InstallError, read_version
+from bot.runtime.valkey import aof
+from bot.runtime.valkey.programs import CondaPackage, InstallError, read_version
 
 _LOCK_FILE: Final = Path(__file__).with_name("valkey.lock")
 VALKEY: Final = CondaPackage(
@@ -28,7 +28,7 @@ VALKEY: Final = CondaPackage(
 )
 
 _MIN_MAJOR_VERSION: Final = 7  # Redis 7 added Lua script flags
-_GUARD: Final = Path(__file__).with_name("valkey_guard.py")
+_GUARD: Final = Path(__file__).with_name("guard.py")
 _LOCK_S: Final = 2.0
 _START_S: Final = 20.0
 _EXIT_S: Final = 5.0  # how long a stopping server may take to exit after removing its socket
@@ -100,7 +100,7 @@ class EmbeddedValkey:
             lock = os.open(self.data_dir / "lock", os.O_RDWR)
             stack.callback(os.close, lock)
             self._acquire(lock)
-            valkey_files.repair(self.data_dir)
+            aof.repair(self.data_dir)
             # Use /tmp because Unix socket paths are limited to 107 bytes, which the data directory
             # or TMPDIR could exceed.
             socket_dir = tempfile.mkdtemp(prefix="codemojex-", dir="/tmp")
@@ -166,9 +166,7 @@ class EmbeddedValkey:
                     time.sleep(_POLL_S)
                 else:
                     return
-        valkey_files.reject_corrupt_files(
-            self.data_dir, binary, self._log.read_text(errors="replace")
-        )
+        aof.reject_corrupt_files(self.data_dir, binary, self._log.read_text(errors="replace"))
         raise ProgramError(f"the embedded Valkey did not start; {self._read_log_tail()}")
 
     def check_reachable(self) -> None:
@@ -280,7 +278,7 @@ def choose_server(data_dir: Path) -> Path:
                 "CODEMOJEX_VALKEY_SERVER to a compatible server"
             )
         return binary
-    if (data_dir / valkey_files.FOLDER).exists():
+    if (data_dir / aof.FOLDER).exists():
         return _require_valkey(data_dir)
     binary = provide_server()
     if binary != VALKEY.path:
@@ -337,11 +335,3 @@ def find_running_valkey(data_dir: Path) -> str | None:
     except OSError:
         return None
     return None
-
-
-if __name__ == "__main__":  # run by `make setup`; retries a previously failed download
-    VALKEY.fallback.unlink(missing_ok=True)
-    try:
-        provide_server()
-    except ProgramError as error:
-        sys.stderr.write(f"codemojex: {error}\n")

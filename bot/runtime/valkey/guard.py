@@ -1,6 +1,6 @@
 """Runs a server and terminates it when the parent process exits, even on SIGKILL.
 
-Usage: ``python valkey_guard.py METHOD PARENT COMMAND...``
+Usage: ``python guard.py METHOD PARENT COMMAND...``
 
 The script execs COMMAND. With the ``prctl`` method (Linux), the kernel sends it SIGTERM when the
 parent dies. With ``stdin`` (other systems), a watcher process sends SIGTERM when stdin closes.
