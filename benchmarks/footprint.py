@@ -16,7 +16,7 @@ from sqlalchemy import column, text
 from benchmarks.crowd import PLAYERS_PER_GROUP, Action, act_in_turn, wait_for_rows
 from benchmarks.figure import Figure
 from benchmarks.processes import PROCESSES, open_installation, read_resident_bytes
-from bot.runtime.startup import open_services
+from bot.composition.services import open_services
 from bot.settings import load_settings
 from engine.service.core.context import Services
 from engine.store.tables import guesses, outbox_messages

@@ -3,7 +3,7 @@
 import typer
 
 from bot.errors import ProgramError
-from bot.runtime.startup import find_deletion_log
+from bot.runtime.database import find_deletion_log
 from bot.settings import Settings
 from engine.service import privacy
 from engine.service.core import deletion_log

@@ -24,7 +24,7 @@ from bot.backup.export import describe_tables
 from bot.backup.progress import read_with_progress
 from bot.backup.scratch import make_scratch_folder
 from bot.errors import ExitCode, ProgramError
-from bot.runtime.startup import SQLITE_FILE
+from bot.runtime.database import SQLITE_FILE
 from bot.runtime.valkey import embedded
 from bot.settings import Settings
 from engine.lanes.clients import connect

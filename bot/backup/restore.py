@@ -14,8 +14,12 @@ import typer
 
 from bot.backup import deletions, load, redis_dump
 from bot.backup.reader import Backup
+from bot.composition.services import open_services
 from bot.errors import ExitCode, ProgramError
-from bot.runtime import old_taps, startup
+from bot.runtime import old_taps
+from bot.runtime.database import connect_database, database_url
+from bot.runtime.durability import check_persistence, check_replicas
+from bot.runtime.redis_server import has_redis, open_redis, redis_server
 from bot.settings import Settings
 from engine import redis_keys
 from engine.game.operations import Operator
@@ -44,7 +48,7 @@ def restore(settings: Settings, backup: Backup, operator: Operator) -> None:
         ProgramError: If a server is unusable or has other game data, or if the backup is invalid.
     """
     deleted_ids = deletions.read_log(settings)
-    asyncio.run(startup.check_persistence(settings))
+    asyncio.run(check_persistence(settings))
     if asyncio.run(_check_target(settings, backup)):
         typer.echo("A previous restore has already copied and verified all data.")
     else:
@@ -55,7 +59,7 @@ def restore(settings: Settings, backup: Backup, operator: Operator) -> None:
 async def describe(backup: Backup, keys: redis_dump.Contents) -> str:
     """Verify the rows by restoring them into a scratch file, and summarize the backup."""
     url = build_sqlite_url(await backup.build_sqlite(keys))
-    async with startup.connect_database(url) as database, database.reading() as sql:
+    async with connect_database(url) as database, database.reading() as sql:
         groups, guesses = await totals.count_groups_and_guesses(sql)
     manifest = backup.manifest
     when = f" {manifest.taken_at:%Y-%m-%d %H:%M} UTC" if manifest.taken_at else ""
@@ -70,10 +74,10 @@ def _count(number: int, singular: str, plural: str) -> str:
 @asynccontextmanager
 async def _open_redis(settings: Settings) -> AsyncIterator[tuple[RedisClient, str]]:
     """Yield a client and its URL. The embedded Valkey is created and started if it is needed."""
-    with startup.redis_server(settings) as (url, _):
+    with redis_server(settings) as (url, _):
         separator = "&" if "?" in url else "?"
         patient_url = f"{url}{separator}socket_timeout={_REDIS_TIMEOUT_S}"
-        async with startup.open_redis(patient_url) as redis:
+        async with open_redis(patient_url) as redis:
             yield redis, patient_url
 
 
@@ -85,12 +89,12 @@ async def _check_target(settings: Settings, backup: Backup) -> bool:
     """
     marker = None
     has_game = False
-    if startup.has_redis(settings):
+    if has_redis(settings):
         async with _open_redis(settings) as (redis, _):
-            await startup.check_replicas(redis, settings.redis_replicas)
+            await check_replicas(redis, settings.redis_replicas)
             marker = await redis.get(redis_keys.RESTORE)
             has_game = await redis_dump.has_game(redis)
-    async with startup.connect_database(startup.database_url(settings)) as database:
+    async with connect_database(database_url(settings)) as database:
         has_rows = await load.is_used(database)
     if has_rows and marker != backup.checksum.encode():
         _reject_used_database(settings, database)
@@ -101,7 +105,7 @@ async def _check_target(settings: Settings, backup: Backup) -> bool:
 
 async def _copy(settings: Settings, backup: Backup, keys: redis_dump.Contents) -> None:
     """Load the rows, then the keys, and then commit the rows."""
-    async with startup.connect_database(startup.database_url(settings)) as database:
+    async with connect_database(database_url(settings)) as database:
         if not database.is_postgresql:
             file = await backup.build_sqlite(keys)
             if await load.is_used(database):  # a bot may have started in the meantime
@@ -158,7 +162,7 @@ async def _finish(
     async with _open_redis(settings) as (redis, redis_url):
         partitions = int(await redis.get(redis_keys.PARTITION_COUNT) or 1)
         saved = settings.model_copy(update={"partitions": partitions})
-        async with startup.open_services(saved, redis_url, startup.database_url(saved)) as services:
+        async with open_services(saved, redis_url, database_url(saved)) as services:
             await audit_queues(services, repair=True)
             await old_taps.move_to_journal(redis, saved)
             await deletions.repeat(services, deleted_ids)

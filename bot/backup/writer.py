@@ -8,12 +8,15 @@ from pathlib import Path
 from typing import IO, Final
 from zipfile import ZIP_ZSTANDARD, ZipFile
 
-from bot.backup import last_backup, redis_dump
+from bot.backup import redis_dump
 from bot.backup.export import Snapshot, open_snapshot
 from bot.backup.formats import KEYS, MANIFEST, Manifest, SavedTable, name_member
 from bot.backup.scratch import create_whole
 from bot.errors import ProgramError
-from bot.runtime import installation, startup
+from bot.monitoring import last_backup
+from bot.runtime import installation
+from bot.runtime.database import connect_database, database_url, find_sqlite_file
+from bot.runtime.redis_server import open_redis
 from bot.runtime.valkey import aof
 from bot.settings import Settings
 from engine.lanes import REDIS_ERRORS, RedisClient
@@ -26,7 +29,7 @@ _COMPRESSION_LEVEL: Final = 1
 
 def check_data_dir(settings: Settings) -> None:
     """Raise ``ProgramError`` if the settings lead to missing files, which opening would create."""
-    database = startup.find_sqlite_file(settings)
+    database = find_sqlite_file(settings)
     if database is not None and not database.exists():
         raise ProgramError(
             f"no game data found at {database}; run this command from the same directory as "
@@ -47,8 +50,8 @@ async def save(settings: Settings, redis_url: str, file: Path, *, is_stopped: bo
             can't be created.
     """
     async with (
-        startup.open_redis(redis_url) as redis,
-        startup.connect_database(startup.database_url(settings)) as database,
+        open_redis(redis_url) as redis,
+        connect_database(database_url(settings)) as database,
     ):
         await installation.reject_unfinished_restore(redis)
         await installation.check_installation(settings, database, redis)

@@ -13,7 +13,7 @@ from pathlib import Path
 from platformdirs import user_state_path
 
 from bot.errors import ExitCode, ProgramError
-from bot.runtime.startup import SQLITE_FILE, find_sqlite_bot_id
+from bot.runtime.database import SQLITE_FILE, find_sqlite_bot_id
 from bot.settings import Settings
 
 

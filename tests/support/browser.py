@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from bot.runtime.lifecycle import run_until_signal
 from bot.runtime.logs import configure_logs
-from bot.runtime.startup import redis_server
+from bot.runtime.redis_server import redis_server
 from bot.settings import Settings, load_settings
 from engine.game.model import Round
 from testbed.servers.hosting import run_nginx

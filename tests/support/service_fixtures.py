@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 import pytest
 from sqlalchemy import Engine, event
 
-from bot.runtime.startup import open_services
+from bot.composition.services import open_services
 from bot.settings import Settings
 from engine.service.core.capacity import Capacity
 from engine.service.core.context import Services

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from pydantic import SecretStr
 
-from bot.process import serve_telegram
-from bot.runtime import startup
+from bot.composition.process import serve_telegram
+from bot.composition.services import open_services
 from bot.settings import Settings
 from bot.texts.translations import ENGLISH, TRANSLATIONS
 from engine.service.core.capacity import Capacity
@@ -63,8 +63,8 @@ def run_bot(
         monkeypatch.setattr("bot.telegram.client.profile._COMMANDS_BY_SCOPE", {})
         monkeypatch.setattr("bot.telegram.client.profile.TRANSLATIONS", {})
     monkeypatch.setattr("bot.telegram.inbound.receiving.update_mode._TRIAL_POLL_S", 0)
-    open_services = partial(startup.open_services, rng_for=random.Random, capacity=capacity)
-    monkeypatch.setattr(startup, "open_services", open_services)
+    open_seeded = partial(open_services, rng_for=random.Random, capacity=capacity)
+    monkeypatch.setattr("bot.composition.process.open_services", open_seeded)
 
     @asynccontextmanager
     async def run(*, is_bot: bool = True, **changes: Any) -> AsyncIterator[Settings]:

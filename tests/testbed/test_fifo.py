@@ -4,8 +4,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from bot.composition.services import open_services
 from bot.runtime.queues import GUESS_QUEUE
-from bot.runtime.startup import open_services
 from bot.settings import load_settings
 from engine.game.messages import RoundOver
 from engine.service.core.context import Services

@@ -14,7 +14,7 @@ from rich import filesize
 from bot.cli.doctor.report import Report
 from bot.errors import ProgramError
 from bot.monitoring import public_url
-from bot.runtime import startup
+from bot.runtime.database import SQLITE_FILE
 from bot.settings import Settings
 from bot.settings.env_file import ENV_FILE
 from bot.settings.model import PREFIX, SETTING_NAMES
@@ -45,7 +45,7 @@ def _list_secret_files(settings: Settings) -> dict[Path, str]:
     home = settings.for_up().data_dir
     if settings.redis_url is None or settings.database_url is None:
         files[home] = "player data"
-    database = settings.sqlite_file or home / startup.SQLITE_FILE
+    database = settings.sqlite_file or home / SQLITE_FILE
     for suffix in ("", "-wal"):
         files[Path(f"{database}{suffix}")] = "the secret codes of open rounds"
     for url in filter(None, (settings.redis_url, settings.database_url)):
@@ -105,7 +105,7 @@ def _check_disks(report: Report, settings: Settings) -> None:
     if database is not None:
         _check_disk(report, database.parent, database)
     if settings.redis_url is None or settings.database_url is None:
-        _check_disk(report, settings.data_dir, settings.data_dir / startup.SQLITE_FILE)
+        _check_disk(report, settings.data_dir, settings.data_dir / SQLITE_FILE)
 
 
 def _check_disk(report: Report, folder: Path, database: Path) -> None:

@@ -6,7 +6,14 @@ from typing import Any, Final
 from redis.exceptions import ResponseError
 
 from bot.cli.doctor.report import Report, check_clock, check_round_trip
-from bot.runtime import queues, startup
+from bot.runtime import queues
+from bot.runtime.durability import (
+    HIDDEN_POLICY_FIX,
+    PERSISTENCE_FIX,
+    check_replicas,
+    may_lose_guesses,
+    read_sync_policy,
+)
 from bot.settings import Settings
 from engine import redis_keys
 from engine.lanes import RedisClient
@@ -33,7 +40,7 @@ async def check_primaries(report: Report, settings: Settings, redis: RedisClient
         if server.get("aof_enabled"):
             await _check_rewrite(report, redis, primary, name)
         await _check_redis_writable(report, primary, name)
-    await startup.check_replicas(redis, settings.redis_replicas)
+    await check_replicas(redis, settings.redis_replicas)
     if settings.redis_replicas and not reports_replicas:
         report.warn(
             "can't verify the number of Redis replicas; check it in your provider's console"
@@ -46,14 +53,12 @@ async def _check_persistence(
     report: Report, settings: Settings, primary: Server, name: str, server: dict[str, Any]
 ) -> None:
     report_risk = report.warn if settings.redis_may_lose_guesses else report.problem
-    if startup.may_lose_guesses(server):
-        report_risk(f"{name} may lose guesses; {startup.PERSISTENCE_FIX}")
+    if may_lose_guesses(server):
+        report_risk(f"{name} may lose guesses; {PERSISTENCE_FIX}")
         return
-    policy = await startup.read_sync_policy(primary)
+    policy = await read_sync_policy(primary)
     if policy is None:
-        report_risk(
-            f"can't verify that {name} syncs every write to disk; {startup.HIDDEN_POLICY_FIX}"
-        )
+        report_risk(f"can't verify that {name} syncs every write to disk; {HIDDEN_POLICY_FIX}")
     elif policy != "always":
         report_risk(
             f"{name} can lose guesses in a crash; set `appendfsync always` in its configuration"
@@ -61,7 +66,7 @@ async def _check_persistence(
     if "aof_enabled" not in server or "maxmemory_policy" not in server:
         report.warn(
             f"can't verify the persistence and eviction settings of {name}; look them up in your "
-            f"provider's console. If they are unsafe, {startup.PERSISTENCE_FIX}"
+            f"provider's console. If they are unsafe, {PERSISTENCE_FIX}"
         )
     elif policy == "always":
         report.ok(f"{name} persists queued guesses to disk")

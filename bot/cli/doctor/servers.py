@@ -6,10 +6,13 @@ from typing import Final, NamedTuple
 
 from bot.cli.doctor.primaries import check_primaries
 from bot.cli.doctor.report import Report, check_round_trip
+from bot.composition.services import open_services
 from bot.errors import ProgramError
 from bot.monitoring.alerts import Alert, find_game_conditions
 from bot.monitoring.health import Health
-from bot.runtime import installation, queues, startup
+from bot.runtime import installation, queues
+from bot.runtime.database import database_url, explain_ignored_option, open_database
+from bot.runtime.redis_server import open_redis
 from bot.settings import Settings
 from bot.texts.operators import format_age, format_title
 from bot.web.server import listen
@@ -41,7 +44,7 @@ async def check_servers(
         redis = None
         if redis_url:
             with report.catch_problem():
-                redis = await stack.enter_async_context(startup.open_redis(redis_url))
+                redis = await stack.enter_async_context(open_redis(redis_url))
         installation_id = await _try_database(report, settings, redis)
         processes = Processes()
         if redis_url and redis is not None:
@@ -68,15 +71,15 @@ async def _try_database(
 
 async def _check_database(report: Report, settings: Settings, redis: RedisClient | None) -> str:
     """Check the database and return the installation ID, or "" if the bot has never run."""
-    url = startup.database_url(settings)
-    async with startup.open_database(settings, url, is_migrating=False, redis=redis) as database:
+    url = database_url(settings)
+    async with open_database(settings, url, is_migrating=False, redis=redis) as database:
         await database.check_integrity()
         server = await database.read_version()
         report.ok(f"{server}: {database.name} has the latest schema and accepts writes")
         if database.is_postgresql:
             await check_round_trip(report, server, database.read_version)
         for option in database.ignored_options:
-            report.ok(f"the option {option} is ignored; {startup.explain_ignored_option(option)}")
+            report.ok(f"the option {option} is ignored; {explain_ignored_option(option)}")
         if advice := find_size_advice(database):
             report.note(advice)
         identity = await installation.read_installation(database)
@@ -105,8 +108,7 @@ def _check_processes(
 async def _check_services(
     report: Report, settings: Settings, redis_url: str, process_count: int
 ) -> None:
-    database_url = startup.database_url(settings)
-    async with startup.open_services(settings, redis_url, database_url) as services:
+    async with open_services(settings, redis_url, database_url(settings)) as services:
         await _check_connections(report, settings, services, process_count)
         await _check_game(report, services)
 

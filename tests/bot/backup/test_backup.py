@@ -13,9 +13,9 @@ import pytest
 from sqlalchemy import select
 
 from bot.backup import redis_dump, writer
-from bot.backup.last_backup import describe_last_backup
 from bot.backup.redis_dump import save_keys
 from bot.backup.scratch import create_whole
+from bot.monitoring.last_backup import describe_last_backup
 from bot.runtime.valkey import EmbeddedValkey
 from engine.game.model import Account
 from engine.service.core.context import Services

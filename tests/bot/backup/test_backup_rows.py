@@ -13,7 +13,7 @@ from sqlalchemy.dialects import postgresql, sqlite
 from bot.backup import writer
 from bot.backup.export import open_snapshot
 from bot.backup.reader import open_backup
-from bot.runtime.startup import connect_database
+from bot.runtime.database import connect_database
 from bot.settings import load_settings
 from engine.store.database import Database
 from engine.store.tables import installation, metadata

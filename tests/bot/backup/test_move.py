@@ -21,10 +21,11 @@ from bot.backup import redis_dump
 from bot.backup.reader import open_backup
 from bot.backup.redis_dump import load_keys
 from bot.backup.restore import _copy
+from bot.composition.process import serve_telegram
+from bot.composition.services import open_services
 from bot.errors import ProgramError
-from bot.process import serve_telegram
+from bot.runtime.database import connect_database
 from bot.runtime.installation import read_installation
-from bot.runtime.startup import connect_database, open_services
 from bot.runtime.valkey import EmbeddedValkey
 from bot.runtime.valkey.aof import FOLDER
 from bot.settings import load_settings

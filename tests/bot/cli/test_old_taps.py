@@ -7,7 +7,7 @@ from subprocess import Popen
 import pytest
 from alembic import command
 
-from bot.runtime.startup import open_services
+from bot.composition.services import open_services
 from bot.settings import load_settings
 from bot.telegram.buttons import callback_data
 from bot.telegram.inbound.parsing.envelopes import read_envelope

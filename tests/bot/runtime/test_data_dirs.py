@@ -13,7 +13,7 @@ from pydantic import SecretStr
 
 from bot.errors import ProgramError
 from bot.runtime.data_dirs import claim_data_dir
-from bot.runtime.startup import SQLITE_FILE
+from bot.runtime.database import SQLITE_FILE
 from bot.settings import load_settings
 
 Start = Callable[..., Awaitable[None]]

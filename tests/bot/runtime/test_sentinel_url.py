@@ -3,7 +3,7 @@ from pathlib import Path
 import pytest
 
 from bot.errors import ProgramError
-from bot.runtime.startup import open_redis
+from bot.runtime.redis_server import open_redis
 from bot.settings import load_settings
 from engine.lanes.clients import parse_sentinel_url
 from testbed.servers.sentinel import SENTINEL_PASSWORD, run_sentinels

@@ -17,7 +17,7 @@ from redis.backoff import NoBackoff
 from redis.exceptions import RedisError
 
 from bot.errors import ProgramError
-from bot.runtime.startup import watch_server
+from bot.runtime.redis_server import watch_server
 from bot.runtime.valkey import EmbeddedValkey, embedded, guard
 from bot.runtime.valkey.embedded import find_running_valkey, provide_server
 from testbed.waiting import TIMEOUT_S, wait_until

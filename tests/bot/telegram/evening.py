@@ -15,7 +15,7 @@ from typing import Final
 from playwright.async_api import Page
 from pydantic import SecretStr
 
-from bot.process import serve_telegram
+from bot.composition.process import serve_telegram
 from bot.settings import Settings
 from demo.casual_player import CasualPlayer
 from demo.chat import list_visible

@@ -9,8 +9,9 @@ from typing import Final
 from playwright.async_api import Browser, Page
 from pydantic import SecretStr
 
-from bot.process import serve_telegram
-from bot.runtime.startup import database_url, open_services
+from bot.composition.process import serve_telegram
+from bot.composition.services import open_services
+from bot.runtime.database import database_url
 from bot.settings import Settings
 from bot.texts.render import Renderer
 from demo.chat import list_visible

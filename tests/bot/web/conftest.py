@@ -7,7 +7,7 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser
 
-from bot.runtime.startup import open_services
+from bot.composition.services import open_services
 from bot.settings import Settings
 from engine.service.core.context import Services
 from testbed.browser import open_browser

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 import pytest
 import sqlalchemy as sa
 
-from bot.runtime.startup import SQLITE_FILE
+from bot.runtime.database import SQLITE_FILE
 from engine.service.core.context import Services
 from engine.store.tables import metadata
 from testbed.room import ANA, Room

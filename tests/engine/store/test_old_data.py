@@ -8,7 +8,7 @@ import pytest
 from alembic import command
 from sqlalchemy import text
 
-from bot.runtime.startup import open_services
+from bot.composition.services import open_services
 from bot.settings import load_settings
 from bot.texts.render import Renderer
 from engine.game.clues import Clues

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from bot.errors import ProgramError
-from bot.runtime.startup import open_redis
+from bot.runtime.redis_server import open_redis
 from engine.lanes.server import COMMON_TAG, Server, count_needed_replicas
 from testbed.servers.sentinel import PASSWORD, Sentinels, run_sentinels
 from testbed.waiting import wait_until

@@ -12,7 +12,7 @@ from pydantic import SecretStr
 from redis import Redis
 from sqlalchemy import select
 
-from bot.process import serve_telegram
+from bot.composition.process import serve_telegram
 from engine.store.database import Database
 from engine.store.tables import installation, metadata
 from testbed.fake_telegram import FakeTelegram

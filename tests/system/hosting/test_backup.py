@@ -6,7 +6,7 @@ from subprocess import Popen
 import pytest
 from redis.asyncio import Redis
 
-from bot.runtime.startup import open_services
+from bot.composition.services import open_services
 from bot.settings import load_settings
 from testbed.room import Room, score_all
 from testbed.servers.hosting import Certificate, run_pgbouncer

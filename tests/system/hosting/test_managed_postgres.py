@@ -10,7 +10,7 @@ from pydantic import SecretStr
 from sqlalchemy import make_url, text
 
 from bot.errors import ProgramError
-from bot.runtime.startup import open_database
+from bot.runtime.database import open_database
 from bot.settings import load_settings
 from engine.store.database import Database
 from engine.store.urls import build_dsn, find_ignored_options, parse_database_url

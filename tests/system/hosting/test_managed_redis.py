@@ -11,8 +11,10 @@ from redis.asyncio import Redis
 
 from bot.cli.doctor.primaries import check_primaries
 from bot.cli.doctor.report import Report
+from bot.composition.services import open_services
 from bot.errors import ProgramError
-from bot.runtime.startup import check_persistence, check_replicas, open_redis, open_services
+from bot.runtime.durability import check_persistence, check_replicas
+from bot.runtime.redis_server import open_redis
 from bot.runtime.valkey import EmbeddedValkey
 from bot.settings import load_settings
 from engine import redis_keys

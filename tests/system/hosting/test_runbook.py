@@ -10,7 +10,8 @@ from typing import Final
 import asyncpg
 import pytest
 
-from bot.runtime.startup import open_database, open_services
+from bot.composition.services import open_services
+from bot.runtime.database import open_database
 from bot.runtime.valkey import EmbeddedValkey
 from bot.runtime.valkey.embedded import provide_server
 from bot.settings import load_settings

@@ -7,7 +7,7 @@ from typing import Final
 import pytest
 import sqlalchemy as sa
 
-from bot.runtime.startup import open_services
+from bot.composition.services import open_services
 from bot.settings import load_settings
 from engine.game.messages import Leaderboard, Winner
 from engine.service.operators.actions import set_global_pause

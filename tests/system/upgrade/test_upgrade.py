@@ -9,8 +9,8 @@ import sqlalchemy as sa
 from alembic import command
 from pydantic import SecretStr
 
+from bot.composition.services import open_services
 from bot.runtime.installation import WrongBotError, check_installation
-from bot.runtime.startup import open_services
 from bot.settings import load_settings
 from engine import redis_keys
 from engine.game.messages import (

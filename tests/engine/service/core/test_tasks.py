@@ -2,7 +2,7 @@
 
 import asyncio
 
-from bot.runtime.startup import open_services
+from bot.composition.services import open_services
 from bot.settings import load_settings
 
 

@@ -2,7 +2,7 @@
 
 from copy import replace
 
-from bot.runtime.startup import open_services
+from bot.composition.services import open_services
 from bot.settings import load_settings
 from engine.game.model import Account
 from engine.service.core.context import Services

@@ -14,8 +14,8 @@ from pydantic import SecretStr
 from redis.asyncio import Redis
 from telegram import Bot
 
+from bot.composition.process import serve_telegram
 from bot.errors import OtherPollerError, ProgramError
-from bot.process import serve_telegram
 from bot.telegram.client.api import Json
 from bot.telegram.inbound.receiving import poller_election
 from bot.telegram.inbound.receiving.update_mode import UpdateMode

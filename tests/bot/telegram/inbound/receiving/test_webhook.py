@@ -10,8 +10,8 @@ import pytest
 from pydantic import SecretStr
 from redis.asyncio import Redis
 
+from bot.composition.services import open_services
 from bot.monitoring.health import Health
-from bot.runtime.startup import open_services
 from bot.runtime.valkey import EmbeddedValkey
 from bot.settings import load_settings
 from bot.telegram.inbound.receiving.update_mode import PATH

@@ -12,8 +12,11 @@ from pathlib import Path
 import typer
 from telegram import Bot
 
-from bot.components import Components
-from bot.runtime import installation, lifecycle, startup
+from bot.composition.components import Components
+from bot.composition.services import open_services
+from bot.runtime import installation, lifecycle
+from bot.runtime.database import database_url
+from bot.runtime.durability import check_replicas
 from bot.settings import Settings
 from bot.telegram.client.account import configure_account, initialize_bot
 from bot.telegram.client.api import open_bot
@@ -69,8 +72,8 @@ async def _open_services(
     settings: Settings, redis_url: str, deletion_log: Path | None, *, is_bot: bool, is_worker: bool
 ) -> AsyncIterator[Services]:
     roles = " ".join(compress(("bot", "worker"), (is_bot, is_worker)))
-    url = startup.database_url(settings)
-    async with startup.open_services(
+    url = database_url(settings)
+    async with open_services(
         settings,
         redis_url,
         url,
@@ -78,7 +81,7 @@ async def _open_services(
         roles=roles,
         deletion_log=deletion_log,
     ) as services:
-        await startup.check_replicas(services.redis, settings.redis_replicas)
+        await check_replicas(services.redis, settings.redis_replicas)
         typer.echo(f"Database: {services.database.name}. Redis: {settings.redis_name}.")
         yield services
 

@@ -1,4 +1,4 @@
-"""The composition root: builds the components that each role of a process runs."""
+"""Builds the components that each role of a process runs."""
 
 import asyncio
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
