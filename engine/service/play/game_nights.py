@@ -40,7 +40,8 @@ async def find_due_nights(
         nights = await game_nights.find_due(sql, clock.calendar_ms(), _MAX_CHECKED, skipped_ids)
     if not nights:
         return []
-    watermarks_ms = await read_watermarks_ms(services, [night.tg_chat_id for night in nights])
+    tg_chat_ids = [night.tg_chat_id for night in nights]
+    watermarks_ms = await read_watermarks_ms(services.redis, services.clock, tg_chat_ids)
     chat_ids: list[ChatId] = []
     for night in nights:
         if starts_ms := night.find_start_ms(clock.calendar_ms()):
@@ -155,7 +156,8 @@ async def end_due_breaks(services: Services) -> bool:
         if not due or await plans.is_globally_paused(sql):
             return True
         found = await rooms.get_many(sql, [break_.room_id for break_ in due])
-    watermarks_ms = await read_watermarks_ms(services, {room.tg_chat_id for room in found.values()})
+    tg_chat_ids = {room.tg_chat_id for room in found.values()}
+    watermarks_ms = await read_watermarks_ms(services.redis, services.clock, tg_chat_ids)
     for break_ in due:
         async with services.contain_failure("break_not_ended", room_id=break_.room_id):
             tg_chat_id = found[break_.room_id].tg_chat_id

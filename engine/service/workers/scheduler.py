@@ -15,6 +15,7 @@ from engine import redis_keys
 from engine.ids import ChatId
 from engine.service.core.context import Services
 from engine.service.core.errors import is_transient
+from engine.service.core.timing.clock import QueueClock
 from engine.service.daily.digests import find_due_digests, write_digest
 from engine.service.play.game_nights import find_due_nights, start_night
 from engine.store import digests, game_nights
@@ -57,16 +58,14 @@ class Scheduler:
     An event that stays due, because of a lock or a bug, therefore can't keep filling the batch.
     """
 
-    def __init__(self, services: Services) -> None:
-        self._services = services
+    def __init__(self, clock: QueueClock) -> None:
         self._recent_ids = {
-            event: TTLCache[ChatId, None](math.inf, _RETRY_MS, timer=services.clock.now_ms)
+            event: TTLCache[ChatId, None](math.inf, _RETRY_MS, timer=clock.now_ms)
             for event in _EVENTS
         }
 
-    async def run_due_events(self) -> bool:
+    async def run_due_events(self, services: Services) -> bool:
         """Run a batch of due events unless throttled. Return whether any were due."""
-        services = self._services
         due: list[tuple[_Event, ChatId]] = []
         for event, recent_ids in self._recent_ids.items():
             if free := _BATCH_SIZE - len(due):

@@ -11,7 +11,7 @@ from engine.game.days import local_day_of, weekday_of
 from engine.game.model import ChatLocation
 from engine.game.nights import NightTime
 from engine.service.core.context import Services
-from engine.service.workers import maintenance, scheduler
+from engine.service.workers import scheduler, timers
 from engine.store import game_nights, rooms
 from testbed.fake_telegram import Chat, User
 from tests.bot.running import RunBot
@@ -48,8 +48,8 @@ async def test_month_of_a_group(
     ben: User,
 ) -> None:
     for name in ("_SWEEP_S", "_CLOCK_S"):
-        monkeypatch.setattr(maintenance, name, 0.05)
-    for module in (scheduler, maintenance):
+        monkeypatch.setattr(timers, name, 0.05)
+    for module in (scheduler, timers):
         monkeypatch.setattr(module, "STEP_MS", 20)
     players = [(ana, ben), (ben, ana)]
     async with run_bot(calls_per_second=0) as bot:

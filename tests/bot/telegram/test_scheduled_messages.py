@@ -10,7 +10,7 @@ from bot.telegram.outbound import card_editor
 from engine.game.model import ChatLocation
 from engine.service.core.context import Services
 from engine.service.operators.blocks import set_block
-from engine.service.workers import maintenance, scheduler
+from engine.service.workers import scheduler, timers
 from testbed.fake_telegram import Chat, FakeTelegram, Message, User
 from testbed.room import OLGA
 from testbed.rounds import live_boards, read_round, start_round
@@ -32,8 +32,8 @@ async def bot(
     monkeypatch.setattr(card_editor, "_CHECK_S", 0.05)
     monkeypatch.setattr(polling, "_POLL_S", 0)  # events wait for a poll after the clock has moved
     for name in ("_SWEEP_S", "_CLOCK_S"):
-        monkeypatch.setattr(maintenance, name, 0.05)
-    for module in (scheduler, maintenance):
+        monkeypatch.setattr(timers, name, 0.05)
+    for module in (scheduler, timers):
         monkeypatch.setattr(module, "STEP_MS", 20)
     clock.go_to(12)
     async with run_bot(calls_per_second=0) as settings:

@@ -10,7 +10,7 @@ from sqlalchemy import select
 
 from engine.game.model import Round
 from engine.service.core.context import Services
-from engine.service.core.timing.watermark import Watermark
+from engine.service.workers.timers import build_watermark
 from engine.store import rounds
 from engine.store.tables import guesses
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
@@ -61,7 +61,7 @@ def backdate(telegram: FakeTelegram, oldest_s: int, newest_s: int) -> None:
 
 
 async def expire(services: Services, round_: Round, ago_s: int) -> None:
-    await Watermark(services).start()
+    await build_watermark(services).start()
     deadline_ms = services.clock.now_ms() - ago_s * 1_000
     async with services.database.transaction() as sql:
         await rounds.update(

@@ -187,8 +187,11 @@ class WebhookTime:
                 if sent_ms and (location := locate_update(update)):
                     tg_chat_id, _thread_id = location
                     self._late_chats[tg_chat_id] = None
-                    saving = save_chat_watermark(self._services, tg_chat_id, sent_ms)
-                    self._services.background.spawn(saving)
+                    services = self._services
+                    saving = save_chat_watermark(
+                        services.redis, services.clock, tg_chat_id, sent_ms
+                    )
+                    services.background.spawn(saving)
         if not self._is_postponing:
             self._follow_post()
 

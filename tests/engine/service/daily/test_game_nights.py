@@ -169,10 +169,10 @@ async def test_nights_that_stay_due_keep_no_digest_waiting(
     await play_from(room, ANA)
     monkeypatch.setattr(game_nights, "schedule_next", stay_due)
     calendar.go_to(1, "09:00")
-    scheduler = Scheduler(services)
+    scheduler = Scheduler(services.clock)
     for _ in range(2):
         await services.redis.delete(redis_keys.SCHEDULER_LOCK)
-        await scheduler.run_due_events()
+        await scheduler.run_due_events(services)
     assert len(await room.messages(Digest)) == 1
 
 

@@ -19,7 +19,7 @@ from bot.telegram.inbound.receiving.polling_lock import LOCK_S
 from bot.telegram.inbound.routing.blocklist import Blocklist
 from engine.service.core.capacity import Capacity
 from engine.service.core.telemetry.metrics import Metrics
-from engine.service.core.timing.watermark import Watermark
+from engine.service.workers.timers import build_watermark
 
 _MAX_S: Final = 900
 _CALL_TIMEOUT_S: Final = 10
@@ -193,7 +193,7 @@ async def _poll_all(line: Line, clock: _Clock, seed: int) -> dict[int, float]:
         redis=redis, clock=recorder, metrics=Metrics(), background=background, capacity=Capacity()
     )
     settings: Any = SimpleNamespace(redis_url="shared" if line.bots > 1 else None)
-    recorder.watermark = Watermark(services)
+    recorder.watermark = build_watermark(services)
     recorder.blocklist = Blocklist(services)
     stop = asyncio.Event()
     async with asyncio.TaskGroup() as tasks:

@@ -14,11 +14,11 @@ from engine.game.model import Account
 from engine.service.admin.bans import record_mute
 from engine.service.admin.pause import end_due_pauses
 from engine.service.core.context import Services
-from engine.service.core.timing.watermark import Watermark
 from engine.service.daily.rounds import close_past_dailies
 from engine.service.operators.actions import set_room_limits
 from engine.service.play import intake
 from engine.service.play.rounds import end_due_rounds
+from engine.service.workers.timers import build_watermark
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.fake_telegram.chats import Status
 from testbed.room import OLGA, Room, score_all
@@ -50,7 +50,7 @@ async def build_status(chat: Chat, user: User, status: Status) -> Json:
 
 async def deliver(inbox: Inbox, services: Services, updates: list[Json]) -> None:
     """Store a poll and handle it, while a worker tries to end pauses and rounds early."""
-    await Watermark(services).start()
+    await build_watermark(services).start()
     await end_due_pauses(services)
     await end_due_rounds(services)
     assert await inbox.store_poll(updates)

@@ -14,6 +14,7 @@ from engine.service.core.context import Services
 from engine.service.core.queues.updates import group_of_chat
 from engine.service.core.timing.watermark import Watermark
 from engine.service.play.rounds import end_due_rounds
+from engine.service.workers.timers import build_watermark
 from engine.store import rounds
 from testbed.fake_telegram import Chat, FakeTelegram, Fault, User
 from testbed.http_client import open_http
@@ -157,7 +158,7 @@ async def test_guesses_sent_before_the_code_during_a_restart_all_count(
 async def test_code_sent_before_a_deadline_during_downtime_wins(
     playing: Room, group: Chat, run_bot: RunBot, ana: User, *, update_mode: str, way: str
 ) -> None:
-    await Watermark(playing.services).start()
+    await build_watermark(playing.services).start()
     await send_code(playing, group, ana, way)
     await move_into_the_past(playing, group, sent_s=90, deadline_s=60)
     await end_due_rounds(playing.services)  # a worker keeps running
@@ -201,7 +202,7 @@ async def test_round_waits_for_a_bot_as_long_as_telegram_keeps_its_updates(
     playing: Room, pass_time: PassTime
 ) -> None:
     services = playing.services
-    await Watermark(services).start()
+    await build_watermark(services).start()
     pass_time(DAY_MS)
     await end_due_rounds(services)
     assert not await playing.is_over()
@@ -217,7 +218,7 @@ async def read_saved_watermark(services: Services) -> int:
 
 async def test_watermark_is_not_saved_while_no_round_waits_for_it(playing: Room) -> None:
     services = playing.services
-    Watermark(services).record(services.clock.now_ms(), is_caught_up=True)
+    build_watermark(services).record(services.clock.now_ms(), is_caught_up=True)
     assert await read_saved_watermark(services) == 0
 
 
@@ -429,7 +430,7 @@ async def test_newgame_directly_after_the_code_starts_a_round(
 async def test_newgame_sent_after_a_deadline_during_downtime_starts_a_round(
     playing: Room, group: Chat, run_bot: RunBot, ana: User, *, update_mode: str
 ) -> None:
-    await Watermark(playing.services).start()
+    await build_watermark(playing.services).start()
     await group.send(ana, "/newgame")
     await move_into_the_past(playing, group, sent_s=30, deadline_s=60)
     async with run_bot(**choose_public_address(update_mode)):
