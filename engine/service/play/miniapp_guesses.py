@@ -21,6 +21,7 @@ from engine.lanes import NO_CAP, Submission, write_even_if_full
 from engine.service.core.context import Services
 from engine.service.core.queues import updates
 from engine.service.core.queues.update_metadata import UpdateMetadata
+from engine.service.core.raw_updates import MINIAPP_GUESS
 from engine.service.core.requests import Outcome, Request
 from engine.service.core.work import publish_changes
 from engine.service.play.payload import dedup_key_of
@@ -81,7 +82,7 @@ async def try_to_wait(services: Services, guess: ValidGuess) -> Outcome | Reject
         group=updates.urgent_group_of_chat(tg_chat_id),
         lane=updates.SHARED_LANE,
         job_id=ids.brand(ids.UPDATE, update_id),
-        payload=to_json({"update_id": update_id, updates.MINIAPP_GUESS: content}),
+        payload=to_json({"update_id": update_id, MINIAPP_GUESS: content}),
         ignores_cap=True,
     )
     await services.updates.enqueue_many([job], lane_cap=NO_CAP)

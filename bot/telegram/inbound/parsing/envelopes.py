@@ -8,13 +8,19 @@ from bot.commands.parser import find_button, find_command, find_explicit_guess
 from bot.commands.table import Button, Check
 from bot.telegram.buttons import callback_data
 from bot.telegram.client.api import Json
-from bot.telegram.inbound.parsing.senders import REJECTION_FORMAT, find_sender, is_automated
+from bot.telegram.inbound.parsing.senders import REJECTION_FORMAT, is_automated
 from engine import ids
 from engine.game.messages import Rejection
 from engine.game.request_id import Press, RequestId, message_request_id
 from engine.game.settings import Choice, MenuPage
-from engine.service.core.queues import updates
 from engine.service.core.queues.update_metadata import UpdateMetadata
+from engine.service.core.raw_updates import (
+    MINIAPP_GUESS,
+    find_chat_id,
+    find_content,
+    find_membership_change,
+    find_sender_id,
+)
 
 _MEMBERSHIP_FIELDS: Final = frozenset(
     {
@@ -159,22 +165,20 @@ class Envelope:
 
 def read_envelope(update: Json) -> Envelope:
     """Wrap a sanitized update in an ``Envelope``."""
-    match update:
-        case {"callback_query": {"from": {"id": int(tg_user_id)}} as content}:
-            tg_chat_id = content.get("message", {}).get("chat", {}).get("id", tg_user_id)
-            kind = _classify_press(content, is_private=tg_chat_id > 0)
-        case {"message": {"chat": {"id": int(tg_chat_id)}} as content}:
-            kind = _classify_message(content)
-        case {"my_chat_member": {"chat": {"id": int(tg_chat_id)}} as content} | {
-            "chat_member": {"chat": {"id": int(tg_chat_id)}} as content
-        }:
-            kind = UpdateKind.MEMBERSHIP
-        case {updates.MINIAPP_GUESS: {"location": [int(tg_chat_id), *_]} as content}:
-            kind = UpdateKind.MINIAPP_GUESS
-        case _:  # malformed, or of an unknown type
-            return Envelope(update, {}, UpdateKind.CHATTER, tg_chat_id=0, tg_sender_id=0)
-    tg_sender_id = find_sender(content).get("id", tg_chat_id)
-    return Envelope(update, content, kind, tg_chat_id, tg_sender_id)
+    content = find_content(update) or find_membership_change(update)
+    is_from_miniapp = MINIAPP_GUESS in update
+    tg_chat_id = content["location"][0] if is_from_miniapp else find_chat_id(update)
+    if tg_chat_id is None:  # malformed, or of an unknown type
+        return Envelope(update, {}, UpdateKind.CHATTER, tg_chat_id=0, tg_sender_id=0)
+    if "message" in update:
+        kind = _classify_message(content)
+    elif "callback_query" in update:
+        kind = _classify_press(content, is_private=tg_chat_id > 0)
+    elif is_from_miniapp:
+        kind = UpdateKind.MINIAPP_GUESS
+    else:
+        kind = UpdateKind.MEMBERSHIP
+    return Envelope(update, content, kind, tg_chat_id, find_sender_id(content) or tg_chat_id)
 
 
 def _classify_press(query: Json, *, is_private: bool) -> UpdateKind:

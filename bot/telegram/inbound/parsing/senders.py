@@ -13,19 +13,11 @@ from engine.game.messages import Rejection
 from engine.game.model import Account, ChatLocation, Room
 from engine.game.request_id import Press, message_request_id
 from engine.service.core.queues.update_metadata import UpdateMetadata
+from engine.service.core.raw_updates import find_sender, find_thread_id
 from engine.service.core.requests import Request
-from engine.service.core.telemetry.traffic import find_thread_id
 from engine.service.play.validation import TypedText
 
 REJECTION_FORMAT: Final = TypeAdapter(Rejection)
-
-
-def find_sender(content: Json) -> Json:
-    """Return the user or chat that has sent a message or another update, or {} if unknown.
-
-    Anonymous admins and channels send as a chat, and have only a placeholder bot in ``from``.
-    """
-    return content.get("sender_chat") or content.get("from") or {}
 
 
 def is_automated(message: Json) -> bool:

@@ -18,7 +18,7 @@ from bot.telegram.inbound.routing.lost_presses import NEARLY_FULL
 from bot.telegram.inbound.routing.stream import PRESS_LIFETIME_MS, mark_if_late
 from engine.service.core.context import Services
 from engine.service.core.queues.update_metadata import UpdateMetadata
-from engine.service.core.telemetry.traffic import locate_update
+from engine.service.core.raw_updates import find_chat_id
 from engine.service.core.timing.watermark import save_chat_watermark
 
 CONNECTIONS: Final = 100
@@ -184,8 +184,7 @@ class WebhookTime:
             if message := update.get("message"):
                 sent_ms = UpdateMetadata.read(message).sent_ms
                 self._newest_ms = max(self._newest_ms, sent_ms or now_ms)
-                if sent_ms and (location := locate_update(update)):
-                    tg_chat_id, _thread_id = location
+                if sent_ms and (tg_chat_id := find_chat_id(update)):
                     self._late_chats[tg_chat_id] = None
                     services = self._services
                     saving = save_chat_watermark(

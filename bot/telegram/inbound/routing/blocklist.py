@@ -6,6 +6,7 @@ from typing import Final
 from bot.telegram.client.api import Json, is_supergroup
 from engine.service.core import tasks
 from engine.service.core.context import Services
+from engine.service.core.raw_updates import find_chat_id
 from engine.service.core.telemetry.metrics import ExceededLimit
 from engine.service.operators import blocks
 
@@ -57,25 +58,16 @@ class Blocklist:
         return admitted
 
     def _try_admit(self, update: Json) -> bool:
+        tg_chat_id = find_chat_id(update)
+        if tg_chat_id is None or tg_chat_id not in self._current_ids:
+            return True
         match update:
-            case {"callback_query": {"message": {"chat": {"id": int(tg_chat_id)}}}}:
-                return tg_chat_id not in self._current_ids  # buttons outlive the membership
+            case {"callback_query": _}:
+                return False  # buttons outlive the membership
             case {"message": {"migrate_to_chat_id": _} | {"migrate_from_chat_id": _}}:
                 return True  # the block must follow the group
             case {"my_chat_member": {"new_chat_member": {"status": "left" | "kicked"}}}:
                 return True  # its handler cleans up, as after any removal
-            case (
-                {"message": {"chat": {"id": int(tg_chat_id)}}}
-                | {"chat_member": {"chat": {"id": int(tg_chat_id)}}}
-                | {"my_chat_member": {"chat": {"id": int(tg_chat_id)}}}
-            ):
-                return self._admit_or_leave(tg_chat_id)
-            case _:
-                return True
-
-    def _admit_or_leave(self, tg_chat_id: int) -> bool:
-        if tg_chat_id not in self._current_ids:
-            return True
         if is_supergroup(current_id := self._current_ids[tg_chat_id]):
             self.groups_to_leave.add(current_id)
         return False

@@ -16,6 +16,7 @@ from engine.lanes import write_even_if_full
 from engine.redis_keys import DRAFT_TTL_S
 from engine.service.core.context import Services
 from engine.service.core.queues.update_metadata import UpdateMetadata
+from engine.service.core.raw_updates import find_chat_id, find_sender_id
 
 NEARLY_FULL: Final = 90_000
 """Telegram holds at most 100,000 updates. Those that don't fit get no ID, and leave no gap."""
@@ -98,10 +99,10 @@ class LostPresses:
 
 
 def _find_presser(update: Json) -> _Presser | None:
-    match update.get("callback_query"):
-        case {"from": {"id": int(tg_user_id)}, "message": {"chat": {"id": int(tg_chat_id)}}}:
-            return tg_chat_id, tg_user_id
-        case {"from": {"id": int(tg_user_id)}}:  # an ``Envelope`` locates it in the same way
-            return tg_user_id, tg_user_id
-        case _:
-            return None
+    if "callback_query" not in update:
+        return None
+    tg_chat_id = find_chat_id(update)
+    tg_user_id = find_sender_id(update["callback_query"])
+    if tg_chat_id is None or tg_user_id is None:
+        return None
+    return tg_chat_id, tg_user_id

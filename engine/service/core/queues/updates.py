@@ -6,14 +6,14 @@ Each payload is a sanitized Telegram update, as JSON.
 
 import json
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import Any, Final
 
 from engine import ids
 from engine.lanes import Lanes, Record, State
 from engine.service.core.context import Services
 from engine.service.core.queues.update_metadata import UpdateMetadata
-from engine.service.core.telemetry.traffic import locate_update
+from engine.service.core.raw_updates import find_content, locate_update
 
 BATCH: Final = 100
 """Maximum number of updates claimed in one batch."""
@@ -22,8 +22,6 @@ JOBS_PER_CYCLE: Final = 16
 TOTAL_CAP: Final = 100_000
 SHARED_LANE: Final = ids.brand(ids.SENDER, 0)
 """Keeps updates from different senders in order: membership changes, and the urgent group."""
-MINIAPP_GUESS: Final = "miniapp_guess"
-"""Our own kind of update: a guess from the Mini App that waits."""
 
 
 def group_of_chat(tg_chat_id: int) -> str:
@@ -75,15 +73,10 @@ async def read_ordered_updates(services: Services, tg_chat_id: int) -> list[dict
 async def has_update_before(services: Services, tg_chat_id: int, time_ms: int) -> bool:
     """Return whether an unhandled update could still change what happens at a given time."""
     for update in await read_ordered_updates(services, tg_chat_id):
-        metadata = UpdateMetadata.read(_find_content(update))
+        metadata = UpdateMetadata.read(find_content(update))
         if (metadata.sent_ms or metadata.received_ms or time_ms) < time_ms:
             return True
     return False
-
-
-def _find_content(update: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return the message, press or guess of an update, or nothing for a membership change."""
-    return update.get("message") or update.get("callback_query") or update.get(MINIAPP_GUESS) or {}
 
 
 async def delete_updates_of_account(services: Services, tg_user_id: int) -> None:
@@ -100,7 +93,7 @@ async def delete_updates_of_account(services: Services, tg_user_id: int) -> None
 async def _delete_urgent_updates(lanes: Lanes, group: str, tg_user_id: int) -> None:
     for state in (State.WAITING, State.SCHEDULED):
         for job in await lanes.inspector.browse(state, group, TOTAL_CAP):
-            content = _find_content(json.loads(job.payload))
+            content = find_content(json.loads(job.payload))
             if content.get("from", {}).get("id") == tg_user_id:
                 await lanes.drain_by_id([job.id])
 

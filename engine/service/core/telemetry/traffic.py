@@ -8,35 +8,16 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from engine import ids
+from engine.service.core.raw_updates import Location, locate_update
 
 MAX_REPORTED: Final = 2_000
 """A heartbeat lists this many of the busiest locations."""
 _WINDOW_BEATS: Final = 2
 _WINDOW_MS: Final = 10_000
 """Rates cover this time, so that the end of a flood shows soon."""
-_GENERAL_TOPIC_ID: Final = 1
 
-Location = tuple[int, int]
-"""A Telegram chat ID and a thread ID, like ``ChatLocation.key``."""
 ReportedTraffic = list[tuple[str, int, int, int]]
 """Rows of branded chat ID, thread ID, updates per minute and dropped updates per minute."""
-
-
-def find_thread_id(message: Mapping[str, Any]) -> int:
-    """Return the forum topic of a Telegram message, or 0 for none or the General topic."""
-    thread_id: int = message.get("message_thread_id", 0)  # also set for replies outside forums
-    is_in_topic = message.get("is_topic_message") and thread_id != _GENERAL_TOPIC_ID
-    return thread_id if is_in_topic else 0
-
-
-def locate_update(update: Mapping[str, Any]) -> Location | None:
-    """Return where a raw or sanitized update comes from, or None if it names no chat."""
-    try:
-        content = update.get("message") or update.get("callback_query", {}).get("message")
-        content = content or update.get("chat_member") or update["my_chat_member"]
-        return int(content["chat"]["id"]), int(find_thread_id(content))
-    except AttributeError, KeyError, TypeError, ValueError:
-        return None
 
 
 class _Beat(NamedTuple):
