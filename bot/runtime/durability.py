@@ -1,6 +1,7 @@
 """Checks that Redis keeps accepted guesses through a crash or a failover."""
 
 from contextlib import suppress
+from enum import Enum, auto
 from typing import Any, Final, cast
 
 from redis.exceptions import ResponseError
@@ -25,10 +26,26 @@ HIDDEN_POLICY_FIX: Final = (
 )
 
 
-def may_lose_guesses(server: dict[str, Any]) -> bool:
-    """Whether the INFO reply shows that eviction is on or persistence is off."""
+class Durability(Enum):
+    """Whether a Redis primary keeps accepted guesses through a crash."""
+
+    DURABLE = auto()
+    VOLATILE = auto()
+    """It evicts keys, or has no append-only file."""
+    UNSYNCED = auto()
+    """It replies before a write is on the disk."""
+    HIDDEN_POLICY = auto()
+    """It doesn't show ``appendfsync``."""
+
+
+def judge_durability(server: dict[str, Any], policy: str | None) -> Durability:
+    """Judge a primary by its INFO reply, which may omit any field, and ``read_sync_policy``."""
     may_evict = server.get("maxmemory_policy", "noeviction") != "noeviction"
-    return may_evict or server.get("aof_enabled") == 0
+    if may_evict or server.get("aof_enabled") == 0:
+        return Durability.VOLATILE
+    if policy is None:
+        return Durability.HIDDEN_POLICY
+    return Durability.DURABLE if policy == "always" else Durability.UNSYNCED
 
 
 async def read_sync_policy(primary: Server) -> str | None:
@@ -55,7 +72,8 @@ async def check_persistence(settings: Settings) -> None:
         policies = {
             await read_sync_policy(each) for each in queues.find_primaries(redis, updates, guesses)
         }
-    if any(map(may_lose_guesses, primaries)) or policies - {"always", None}:
+    verdicts = {judge_durability(server, policy) for server in primaries for policy in policies}
+    if verdicts & {Durability.VOLATILE, Durability.UNSYNCED}:
         raise ProgramError(
             "the server in REDIS_URL can lose accepted guesses, because it evicts keys, or has no "
             f"append-only file that it syncs with every write; {PERSISTENCE_FIX}. If your hosting "
@@ -63,7 +81,7 @@ async def check_persistence(settings: Settings) -> None:
             "CODEMOJEX_REDIS_MAY_LOSE_GUESSES=true",
             ExitCode.USAGE,
         )
-    if None in policies:
+    if Durability.HIDDEN_POLICY in verdicts:
         raise ProgramError(
             "the server in REDIS_URL can lose accepted guesses unless it syncs every write, and it "
             f"hides that setting; {HIDDEN_POLICY_FIX}, and accept the risk with "

@@ -10,8 +10,9 @@ from bot.runtime import queues
 from bot.runtime.durability import (
     HIDDEN_POLICY_FIX,
     PERSISTENCE_FIX,
+    Durability,
     check_replicas,
-    may_lose_guesses,
+    judge_durability,
     read_sync_policy,
 )
 from bot.settings import Settings
@@ -53,13 +54,13 @@ async def _check_persistence(
     report: Report, settings: Settings, primary: Server, name: str, server: dict[str, Any]
 ) -> None:
     report_risk = report.warn if settings.redis_may_lose_guesses else report.problem
-    if may_lose_guesses(server):
+    durability = judge_durability(server, await read_sync_policy(primary))
+    if durability is Durability.VOLATILE:
         report_risk(f"{name} may lose guesses; {PERSISTENCE_FIX}")
         return
-    policy = await read_sync_policy(primary)
-    if policy is None:
+    if durability is Durability.HIDDEN_POLICY:
         report_risk(f"can't verify that {name} syncs every write to disk; {HIDDEN_POLICY_FIX}")
-    elif policy != "always":
+    elif durability is Durability.UNSYNCED:
         report_risk(
             f"{name} can lose guesses in a crash; set `appendfsync always` in its configuration"
         )
@@ -68,7 +69,7 @@ async def _check_persistence(
             f"can't verify the persistence and eviction settings of {name}; look them up in your "
             f"provider's console. If they are unsafe, {PERSISTENCE_FIX}"
         )
-    elif policy == "always":
+    elif durability is Durability.DURABLE:
         report.ok(f"{name} persists queued guesses to disk")
 
 
