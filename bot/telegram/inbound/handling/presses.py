@@ -180,14 +180,12 @@ class PressHandler:
     async def _remove_old_board(
         self, query: CallbackQuery, location: ChatLocation, *, is_over: bool
     ) -> None:
-        """Schedule the deletion of a pressed board if its round is over, or it has a successor.
-
-        Duplicate boards can appear when a send is retried after getting no response.
-        """
+        """Schedule the deletion of a pressed board if it is obsolete."""
         if query.message is None or not _is_on_board(query):
             return
         message_id = query.message.message_id
-        if is_over or message_id < await boards.read_newest_board(self._services.redis, location):
+        newest_id = await boards.read_newest_board(self._services.redis, location)
+        if boards.is_obsolete(message_id, newest_id, is_over=is_over):
             await deletions.schedule_old_board(self._services, location, message_id)
 
     async def _locate_button(

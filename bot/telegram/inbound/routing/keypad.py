@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 from bot.telegram.buttons import callback_data
+from bot.telegram.client.boards import is_obsolete
 from bot.telegram.client.languages import choose_language
 from bot.telegram.client.telegram_client import TelegramClient
 from bot.telegram.client.toasts import Toast
@@ -183,15 +184,12 @@ class Keypad:
         return Toast(text, may_follow_missed_score=tap.state.has_missed_score)
 
     async def _remove_old_boards(self, taps: Iterable[Tap]) -> None:
-        """Schedule the deletion of tapped boards whose round is over, or that have a successor.
-
-        Duplicate boards can appear when a send is retried after getting no response.
-        """
+        """Schedule the deletion of the tapped boards that are obsolete."""
         old_boards = set()
         for tap in taps:
             if tap.envelope.metadata.is_on_board:
                 message_id = tap.envelope.content["message"]["message_id"]
-                if tap.round is None or message_id < tap.state.newest_board_id:
+                if is_obsolete(message_id, tap.state.newest_board_id, is_over=tap.round is None):
                     old_boards.add((tap.edit.location, message_id))
         removals = [deletions.schedule_old_board(self._services, *each) for each in old_boards]
         await asyncio.gather(*removals)
