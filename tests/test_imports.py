@@ -1,12 +1,14 @@
-"""Shared helpers live in helper modules, and shared fixtures in conftest files or plugins."""
+"""Rules on dependencies that the import contracts can't express."""
 
 import ast
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 TESTS = Path(__file__).parent
+BOT = TESTS.parent / "bot"
 
 
 def list_imports(path: Path) -> Iterator[str]:
@@ -24,3 +26,10 @@ def test_no_module_imports_a_test_module_or_a_conftest_file() -> None:
         for name in list_imports(path):
             assert ".test_" not in name, f"{path}: move {name} to a helper module"
             assert ".conftest" not in name, f"{path}: move {name} to a helper module or a plugin"
+
+
+def test_bot_opens_database_connections_only_for_startup_and_backups() -> None:
+    """``services.database`` hands out connections without any import."""
+    opens_connection = re.compile(r"database\.(reading|transaction)\(")
+    paths = [path for path in BOT.rglob("*.py") if opens_connection.search(path.read_text())]
+    assert {path.relative_to(BOT).parts[0] for path in paths} == {"backup", "runtime"}, paths

@@ -1,7 +1,4 @@
-"""Loads settings from environment variables and ``.env``.
-
-This is the only package in ``bot`` that reads the environment.
-"""
+"""Loads settings from environment variables and ``.env``."""
 
 import getpass
 import os
