@@ -1,7 +1,7 @@
 """Times each chat command, Mini App request, console page and CLI command on an idle bot.
 
 The database has 100,000 guesses in 100 groups, and then ten times as much. The group that is timed
-has played a tenth of all rounds, and has every player on its leaderboards.
+has played a tenth of all rounds, in game nights of 30, and has every player on its leaderboards.
 """
 
 import asyncio
@@ -17,6 +17,7 @@ from typing import Final
 
 import asyncpg
 import httpx
+import sqlalchemy as sa
 import uvloop
 from init_data_py import sign
 
@@ -25,10 +26,12 @@ from benchmarks.figure import Figure, compare
 from benchmarks.processes import PROCESSES, open_installation
 from bot.errors import ProgramError
 from engine.game import days
+from engine.store.database import Database
 from engine.store.urls import build_sqlite_url
 from testbed.fake_telegram import Chat, FakeTelegram
 from testbed.installation import Installation, choose_public_settings
 from testbed.miniapp import MiniAppClient
+from testbed.player import read_known_round
 from testbed.rounds import live_boards
 
 _USUAL_GUESSES: Final = 100_000
@@ -36,6 +39,9 @@ _ROOM: Final = "ROM00000000001"
 _ADOPT: Final = """
 UPDATE chats SET tg_chat_id = {tg_chat_id} WHERE id = 'CHT00000000001';
 UPDATE rounds SET room_id = '{room_id}' WHERE number % 10 = 0;
+UPDATE rounds SET night_id = 'GAM' || lpad((number / 300 * 300)::text, 11, '0'),
+    winner_id = (SELECT min(player_id) FROM standings WHERE round_id = rounds.id)
+WHERE room_id = '{room_id}';
 UPDATE guesses SET emoji_ids = concat_ws(' ', seq % 12, seq / 12 % 12, seq / 144 % 12,
     seq / 1728 % 12, seq / 20736 % 12)
 WHERE round_id = (SELECT max(id) FROM rounds WHERE room_id = '{room_id}');
@@ -44,11 +50,21 @@ SELECT id, 'CHT00000000001', week, 1, 1 + random() * 100
 FROM players, unnest(ARRAY[0, {week} - 1, {week}]) week;
 ANALYZE
 """
+_OPEN_NIGHT: Final = (
+    (
+        "UPDATE rounds SET night_id = id, night_ms = 3600000, is_game_night = true "
+        "WHERE room_id = :room AND ended_ms IS NULL"
+    ),
+    "UPDATE rooms SET board_round_id = NULL WHERE id = :room",
+)
+_JOIN_LONG_NIGHT: Final = (
+    "UPDATE rounds SET night_id = 'GAM00000000000' WHERE room_id = :room AND ended_ms IS NULL"
+)
 _QUERIES: Final = (
     *("/board", "/guesses", "/me", "/top", "/today", "/rules", "/seal", "/privacy", "/help"),
     *("/adminhelp", "/settings", "/ignore"),
 )
-_PRIVATE_COMMANDS: Final = ("/start", "/daily", "/deleteme")
+_PRIVATE_COMMANDS: Final = ("/start", "/daily", "/settings digest", "/deleteme")
 _PAGES: Final = (
     *("", "?search=ab", "?kind=paused", f"room?room={_ROOM}", "dead", "history"),
     f"confirm?verb=drain&room={_ROOM}",
@@ -133,6 +149,7 @@ class _Timer:
             await self._time(f"codemojex {name}", self._installation.start(name))
         for _ in range(repeats):
             await self._time_round()
+            await self._time_night()
             await self._time_console()
         for command in _CLI_COMMANDS:
             await self._time(f"codemojex {command}", self.run_cli(command))
@@ -155,6 +172,22 @@ class _Timer:
         private = self._telegram.private(self._telegram.user("New"))
         for command in _PRIVATE_COMMANDS:
             await self._time(command, _ask(private, command))
+
+    async def _time_night(self) -> None:
+        """Make a round the first of a night, because the schedule would wait for a full hour."""
+        group = self._group
+        await _ask(group, "/newgame classic")
+        await asyncio.sleep(_SETTLE_S)
+        database = Database(self.settings["DATABASE_URL"])
+        round_ = await read_known_round(database, group)
+        await _change_room(database, *_OPEN_NIGHT)
+        await self._time("night: announcement", _ask(group, "/board"))
+        await _change_room(database, _JOIN_LONG_NIGHT)
+        await database.close()
+        await self._time("night: win", _ask(group, "".join(round_.theme.emoji_of(round_.secret))))
+        await self._time("night: next round", _ask(group, "/newgame"))
+        await self._time("night: /endgame", _ask(group, "/endgame"))
+        assert "wins the evening" in group.sent[-1].text, group.sent[-1].text
 
     async def _time_miniapp(self) -> None:
         owner = self._group.owner
@@ -198,6 +231,12 @@ class _Timer:
         if process.returncode:
             raise ProgramError(f"`codemojex {command}` failed: {(output + error).decode()}")
         return output.decode()
+
+
+async def _change_room(database: Database, *statements: str) -> None:
+    async with database.transaction() as sql:
+        for statement in statements:
+            await sql.execute(sa.text(statement), {"room": _ROOM})
 
 
 async def _ask(chat: Chat, command: str) -> None:
