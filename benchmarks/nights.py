@@ -41,7 +41,7 @@ def measure(*, is_quick: bool) -> Iterator[Figure]:
     group_count = 10 if is_quick else 1_000
     for database in ["SQLite"] if is_quick else ["SQLite", "PostgreSQL"]:
         print(f"\n{group_count:,} game nights on {database}:", flush=True)
-        while _read_local_time().minute >= 27:  # the last would be too late
+        while read_local_time().minute >= 27:  # the last would be too late
             time.sleep(1)
         with open_installation(database) as installation:
             yield from uvloop.run(
@@ -103,14 +103,14 @@ async def _add_events(database: Database, groups: Sequence[Chat], lone: Sequence
             await players.save(sql, Account(chat.id, "Lone"), mint)
 
 
-def _read_local_time() -> datetime:
+def read_local_time() -> datetime:
     """Return the time in the zone whose hour began last. A night may start 30 minutes late."""
     times = [datetime.now(load_zone(name)) for name in _ZONES]
     return min(times, key=lambda each: each.minute)
 
 
 async def _make_due(database: Database) -> None:
-    local = _read_local_time()
+    local = read_local_time()
     async with database.transaction() as sql:
         await sql.execute(sa.update(tables.chats).values(time_zone=str(local.tzinfo)))
         await sql.execute(sa.update(tables.game_nights).values(hour=local.hour, due_ms=0))
