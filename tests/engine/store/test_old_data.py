@@ -179,3 +179,20 @@ async def test_migration_marks_time_zone_as_unset_only_for_utc_groups(
     async with upgrade as services, services.database.reading() as sql:
         room = await rooms.get(sql, RoomId("ROM00000000001"))
     assert room.is_zone_chosen is (zone != "UTC")
+
+
+async def test_migration_makes_titles_searchable_and_names_unknown_groups(
+    database_url: str,
+) -> None:
+    database = Database(database_url)
+    async with open_transaction(database) as old:
+        await old.run_sync(lambda sql: command.upgrade(_config(sql), "0020"))
+        await old.exec_driver_sql(
+            "INSERT INTO chats (id, tg_chat_id, is_private, title, is_unreachable, is_blocked) "
+            "VALUES ('a', -1, false, 'Cœur', false, false), ('b', 2, true, '', false, false), "
+            "('c', -3, false, 'unknown group', true, true)"
+        )
+        await old.run_sync(lambda sql: command.upgrade(_config(sql), "head"))
+        rows = await old.execute(text("SELECT title, search_key FROM chats ORDER BY id"))
+        assert list(rows) == [("Cœur", "cœur coeur"), ("", ""), ("unknown group -3",) * 2]
+    await database.close()

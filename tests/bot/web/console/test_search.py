@@ -3,15 +3,17 @@
 import re
 
 from httpx import AsyncClient
+from sqlalchemy import update
 
 from bot.texts.operators import format_title
 from engine.game.model import ChatLocation
 from engine.game.operations import RoomFilter
-from engine.service.core.chats import move_chat
+from engine.service.core.chats import move_chat, rename_chat
 from engine.service.core.context import Services
-from engine.service.core.directory import register_private_room, register_room
+from engine.service.core.directory import read_rooms, register_private_room, register_room
 from engine.service.operators import actions
 from engine.service.operators.overview import list_matching_rooms
+from engine.store.tables import chats
 from testbed.room import ANA, OLGA
 from tests.bot.web.console.client import read
 from tests.support.databases import on_both
@@ -95,3 +97,55 @@ async def test_group_is_found_by_its_former_chat_id_and_without_the_prefix(
     await move_chat(services, -4567, -1001234567890)
     for text in ("-4567", "4567", "-1001234567890", "1001234567890", "1234567890", "-1234567890"):
         assert await list_matching_rooms(services, RoomFilter(text), 9) == [room.id], text
+
+
+async def search_titles(services: Services, text: str) -> list[str]:
+    room_ids = await list_matching_rooms(services, RoomFilter(text), 100)
+    return sorted(room.title for room in (await read_rooms(services, room_ids)).values())
+
+
+@on_both
+async def test_search_finds_other_spellings_and_only_those(services: Services) -> None:
+    searches = {
+        "Straße": ["strasse", "STRAẞE", "strase"],
+        "Cœur": ["coeur", "CŒUR"],
+        "Fussball": ["Fußball"],
+        "\U0001d401\U0001d428\U0001d425\U0001d41d": ["bold"],
+        "ｹﾞｰﾑ": ["ゲーム"],
+        "שָׁלוֹם": ["שלום"],
+        "Қазақ Москва": ["казак", "moskva"],
+        "大家": ["大"],
+        "🐱 🇺🇸": ["🐱", "🇺🇸"],
+        "Monday music cat": ["cat", "monday"],
+        "100% a_b c\\d e/f": ["%", "_", "\\", "/", "0% _b"],
+        "Rock \u2019n roll": ["'", "rock ' \u200b"],
+        "?!": ["?!"],
+    }
+    for number, title in enumerate(searches):
+        await register_room(services, ChatLocation(-900 - number, title=title))
+    for title, texts in searches.items():
+        for text in texts:
+            assert await search_titles(services, text) == [title], text
+    for text in ("да", "打", "m%y", "c_t", "\u0301"):
+        assert await search_titles(services, text) == [], text
+
+
+@on_both
+async def test_renamed_group_is_found_only_by_its_new_title(services: Services) -> None:
+    await register_room(services, ChatLocation(-1, title="Straße"))
+    await rename_chat(services, -1, "Cœur")
+    assert await search_titles(services, "strasse") == []
+    assert await search_titles(services, "coeur") == ["Cœur"]
+    await open_room(services, -1, "Æon")
+    assert await search_titles(services, "coeur") == []
+    assert await search_titles(services, "aeon") == ["Æon"]
+
+
+@on_both
+async def test_title_that_the_previous_release_saved_without_a_key_is_found(
+    services: Services,
+) -> None:
+    await register_room(services, ChatLocation(-1, title="Friends"))
+    async with services.database.transaction() as sql:
+        await sql.execute(update(chats).values(search_key=""))
+    assert await search_titles(services, "friend") == ["Friends"]
