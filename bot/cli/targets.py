@@ -78,7 +78,8 @@ async def find_rooms_of_chat(services: Services, tg_chat_id: int) -> list[Room]:
 
 
 def describe_group(location: ChatLocation) -> str:
-    return f"{format_title(location.title)} (chat {location.tg_chat_id})"
+    title = location.title.removesuffix(f" {location.tg_chat_id}")  # an unknown group has it
+    return f"{format_title(title)} (chat {location.tg_chat_id})"
 
 
 def suggest_search(text: str) -> str:

@@ -22,6 +22,11 @@ def list_group_ids(number: int) -> tuple[int, int]:
     return -abs(number), -abs(number) - SUPERGROUP_OFFSET
 
 
+def name_chat(tg_chat_id: int) -> str:
+    """Return the ``Action.target`` for a group whose room was deleted when it was unblocked."""
+    return f"chat {tg_chat_id}"
+
+
 class ActionType(StrEnum):
     """The type of an operator action, as stored in the audit trail."""
 
@@ -80,7 +85,7 @@ class RoomFilter:
     """Filter criteria for listing rooms.
 
     ``search`` matches the start of a room ID, a Telegram chat ID, or a title that contains each of
-    its words, either as stored or as displayed. Case doesn't matter.
+    its words, either as stored or as displayed. Case, accents and styling don't matter.
     """
 
     search: str = ""

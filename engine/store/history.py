@@ -5,10 +5,10 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from engine.game.operations import Action, ActionType, HistoryEntry, Operator
+from engine.game.operations import Action, ActionType, HistoryEntry, Operator, name_chat
 from engine.ids import ActionId, PlayerId
 from engine.store.statements import Connection, insert_new
-from engine.store.tables import chats, history, rooms
+from engine.store.tables import chats, former_chats, history, rooms
 
 
 async def save_action(
@@ -50,7 +50,8 @@ async def list_actions(
 ) -> list[HistoryEntry]:
     """List actions, newest first. Pass an action ID as ``older_than`` to paginate.
 
-    The actions on a room include the blocks of its group, whichever topic they were recorded for.
+    The actions on a room include the blocks of its group, whichever topic they were recorded for,
+    and the actions on that group from before it had a room.
     """
     query = (
         sa.select(history, chats.c.title, rooms.c.thread_id)
@@ -63,10 +64,19 @@ async def list_actions(
     if target is not None:
         is_block = history.c.action_type.in_([ActionType.BLOCK.value, ActionType.UNBLOCK.value])
         is_in_chat = history.c.target.in_(_select_rooms_of_chat(target))
-        query = query.where((history.c.target == target) | (is_block & is_in_chat))
+        targets = [target, *map(name_chat, await _list_tg_chat_ids(sql, target))]
+        query = query.where(history.c.target.in_(targets) | (is_block & is_in_chat))
     if older_than is not None:
         query = query.where(history.c.id < older_than)
     return [_build_entry(row) for row in await sql.execute(query)]
+
+
+async def _list_tg_chat_ids(sql: Connection, room_id: str) -> list[int]:
+    """List the current and former Telegram IDs of the chat that a room belongs to."""
+    chat_id = sa.select(rooms.c.chat_id).where(rooms.c.id == room_id).scalar_subquery()
+    current = sa.select(chats.c.tg_chat_id).where(chats.c.id == chat_id)
+    former = sa.select(former_chats.c.tg_chat_id).where(former_chats.c.chat_id == chat_id)
+    return list((await sql.execute(sa.union_all(current, former))).scalars())
 
 
 def _select_rooms_of_chat(room_id: str) -> sa.Select[Any]:

@@ -11,7 +11,7 @@ from engine.game.model import Account, ChatLocation
 from engine.game.operations import Action, ActionType
 from engine.ids import UPDATE
 from engine.lanes import State, Submission
-from engine.service.core.chats import close_chat
+from engine.service.core.chats import close_chat, move_chat
 from engine.service.core.context import Services
 from engine.service.core.directory import register_private_room, register_room
 from engine.service.core.queues.updates import group_of_chat
@@ -164,7 +164,7 @@ async def test_group_is_blocked_and_unblocked_after_a_confirmation(
     )
     pause = await read(client, "confirm", verb="pause", room=room_id)
     assert "The group is blocked" in pause
-    assert "The chat is notified" not in pause
+    assert "tries to notify" not in pause
 
     await submit(client, await ask(client, "unblock", room=room_id))
     assert await read_blocked_groups(services) == {}
@@ -226,11 +226,11 @@ async def test_history_names_a_group_whose_placeholder_room_is_gone(
     assert (await read(client, "history")).count("chat -9") == 2
 
 
-async def test_pause_promises_a_notice_only_if_the_chat_is_reachable(
+async def test_pause_announces_an_attempt_to_notify_only_if_the_chat_is_reachable(
     services: Services, client: AsyncClient
 ) -> None:
     _, room_id = await open_room(services, -1)
-    assert "The chat is notified" in await read(client, "confirm", verb="pause", room=room_id)
+    assert "tries to notify" in await read(client, "confirm", verb="pause", room=room_id)
     await close_chat(services, -1)
     assert "t be notified" in await read(client, "confirm", verb="pause", room=room_id)
 
@@ -252,3 +252,32 @@ async def test_drain_names_a_player_whose_first_guess_is_still_queued(
     (ben,) = await list_waiting_players(services, room_id)
     page = await read(client, "confirm", verb="drain", room=room_id, player=ben.id)
     assert "<bdi>Ben</bdi>" in page
+
+
+async def test_pause_of_an_unreachable_room_is_shown(
+    services: Services, client: AsyncClient
+) -> None:
+    _, room_id = await open_room(services, -1)
+    await actions.set_room_pause(services, OLGA, room_id, is_paused=True)
+    await close_chat(services, -1)
+    for path in ("", "room"):
+        page = await read(client, path, room=room_id)
+        assert "chat unreachable</span>" in page
+        assert "paused by operators</span>" in page
+        assert "The room resumes" not in page
+
+
+@on_both
+async def test_group_that_was_blocked_before_it_played_keeps_its_id_and_history(
+    services: Services, client: AsyncClient
+) -> None:
+    unknown = ChatLocation(-9, title=UNKNOWN_TITLE)
+    await set_block(services, OLGA, unknown, is_blocked=True)
+    assert "unknown group -9" in await read(client, "history")
+    await set_block(services, OLGA, unknown, is_blocked=False)
+    _, room_id = await open_room(services, -9)
+    _, other_id = await open_room(services, -99)
+    assert (await read(client, "room", room=room_id)).count('data-label="Action"') == 2
+    await move_chat(services, -9, -1009)
+    assert (await read(client, "history", room=room_id)).count('data-label="Action"') == 2
+    assert "No operator actions recorded" in await read(client, "history", room=other_id)
