@@ -119,8 +119,9 @@ local function apply_press(number)
   local is_readable, draft = pcall(decode, saved or EMPTY)
   if not is_readable then draft = decode(EMPTY) end
   local is_duplicate = has_press(draft, press_id)
-  local is_resent = edit == 'send' and draft.is_sent
-  local is_double_tap = is_resent and TTL_S - redis.call('TTL', draft_key) <= DOUBLE_TAP_S
+  -- The first tap may have ended the round, and then the second one makes no edit.
+  local may_resend = (edit == 'send' or edit == 'none') and draft.is_sent
+  local is_double_tap = may_resend and TTL_S - redis.call('TTL', draft_key) <= DOUBLE_TAP_S
   local damaged_key = false
   if edit ~= 'none' then
     if not (saved and is_readable) then damaged_key = index_new_draft(index_key, draft_key) end

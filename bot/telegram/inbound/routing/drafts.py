@@ -54,7 +54,7 @@ class PressState(NamedTuple):
     Attributes:
         guess: The emoji IDs that this press has sent, now or before a redelivery, or None.
         first_press_id: The earlier press that has sent the same draft, or None.
-        is_double_tap: Whether *Guess* was pressed again, moments after it sent the draft.
+        is_double_tap: For a press of *Guess*, whether the draft was sent moments before.
         newest_board_id: The message ID of the current board, or 0 if none is recorded.
     """
 

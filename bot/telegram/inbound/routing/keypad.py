@@ -246,10 +246,11 @@ def _find_guess(
 
 def _describe_draft(tap: Tap) -> Toast:
     renderer = _build_renderer(tap)
-    if tap.round is None:
-        text = renderer.text("toast_old")
-    elif tap.state.is_double_tap:  # any text would replace the score
+    is_submit = isinstance(tap.envelope.action, callback_data.SubmitGuess)
+    if is_submit and tap.state.is_double_tap:  # any text would replace the score
         text = ""
+    elif tap.round is None:
+        text = renderer.text("toast_old")
     elif tap.guess is not None or (tap.edit.edit is Edit.SEND and tap.state.is_sent):
         text = renderer.text("toast_sent")
     else:
