@@ -2,6 +2,7 @@
 
 const ITEM = "codemojex";
 const KEPT_ROUNDS = 8;
+const WAITING_MS = 86_400_000; // the server may have deleted an older guess
 
 /** Whether a draft belongs to this player and round. */
 const isDraftOf = (saved, playerId, roundId) =>
@@ -19,6 +20,21 @@ export function storeDraft(playerId, roundId, fields) {
   } catch {
     // Some browsers block storage in iframes. The draft is then lost on reload.
   }
+}
+
+/** Return the player's latest draft in a room whose guess got no response, or undefined. */
+export const findUnanswered = ({ playerId, roomId }) =>
+  loadAll().findLast(
+    ({ player, waiting }) =>
+      player === playerId &&
+      waiting?.roomId === roomId &&
+      Date.now() - waiting.savedMs < WAITING_MS,
+  );
+
+/** Record that the saved guess of a round has got its response. */
+export function markAnswered(playerId, roundId) {
+  const saved = loadDraft(playerId, roundId);
+  if (saved) storeDraft(playerId, roundId, { ...saved, waiting: null });
 }
 
 function loadAll() {

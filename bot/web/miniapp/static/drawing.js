@@ -67,10 +67,11 @@ export function layOut() {
   if (isDaily) layOutDaily();
   layOutStage(state.round);
   $("legend").replaceChildren(...legendElements());
-  $("rules").replaceChildren(...rulesElements(state.round));
   $("slots").replaceChildren(...worth.map(() => create("button", "")), create("output", ""));
   $("keyboard").replaceChildren(...keyboard.map(buttonElement));
 }
+
+export const drawRules = () => $("rules").replaceChildren(...rulesElements(state.round));
 
 /** Fill the board with the draft, and an empty row for each further guess. */
 function layOutDaily() {

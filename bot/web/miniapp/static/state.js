@@ -38,9 +38,15 @@ export function enterRound(round) {
 
 export function saveDraft() {
   const { round, draft, place, sent } = state;
-  const waiting = isWaiting() ? { id: sent.id, guess: sent.guess } : null;
   if (!round) return;
+  const waiting = isWaiting() ? describeWaiting(round, sent) : null;
   storeDraft(session.playerId, round.id, { draft, place, waiting, commitment: round.commitment });
+}
+
+/** What is needed to send a guess again after a reload, even if its round is gone. */
+function describeWaiting(round, { id, guess }) {
+  const emojiIds = round.emojiIdsOf(guess);
+  return { id, guess, emojiIds, roomId: session.roomId, savedMs: Date.now() };
 }
 
 /** Whether a guess waits for its score. */

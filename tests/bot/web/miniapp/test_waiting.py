@@ -115,3 +115,50 @@ async def test_help_names_the_goal_and_the_stars(
     assert (await ana.page.locator("#help").bounding_box())["width"] >= 44
     await ana.page.locator("#help").tap()
     await expect(ana.page.get_by_text(re.compile("first to crack.* earns 3★"))).to_be_visible()
+
+
+NEVER_SENT = "Your last guess wasn't sent in time."
+
+
+async def start_next_round(room: Room) -> None:
+    await post_buttons(room, await secret_buttons(room))
+    await room.post("/newgame easy")
+
+
+@pytest.mark.parametrize("joins_next_round", [False, True])
+async def test_guess_whose_retry_comes_after_the_round_is_reported_as_not_sent(
+    room: Room, address: str, browser: Browser, *, joins_next_round: bool
+) -> None:
+    ana = await MiniAppPlayer.open(browser, address, **NARROW_PHONE)
+    await ana.page.route("**/guess", lambda route: route.abort())
+    await submit(ana, 0, 1, 2, 2)
+    await ana.see("It may not have arrived.")
+    await start_next_round(room)
+    await ana.see("Join in!")
+    if joins_next_round:
+        await ana.page.get_by_role("button", name="Join in!").tap()
+        await ana.see("Pick 4 emoji")
+    await ana.page.unroute_all()
+    await expect(ana.page.locator("#notice")).to_have_text(NEVER_SENT)
+    assert "emojiIds" not in await ana.page.evaluate("localStorage.codemojex")
+
+
+@pytest.mark.parametrize("has_arrived", [False, True])
+async def test_player_who_returns_in_the_next_round_hears_only_of_a_lost_guess(
+    room: Room, address: str, browser: Browser, *, has_arrived: bool
+) -> None:
+    await set_global_pause(room.services, OLGA, is_paused=True)
+    ana = await MiniAppPlayer.open(browser, address, **NARROW_PHONE)
+    if not has_arrived:
+        await ana.page.route("**/guess", lambda route: route.abort())
+    await submit(ana, 0, 1, 2, 2)
+    await ana.see("scoring …" if has_arrived else "It may not have arrived.")
+    await ana.page.goto("about:blank")
+    await ana.page.unroute_all()
+    await set_global_pause(room.services, OLGA, is_paused=False)
+    await start_next_round(room)
+    await ana.page.goto(address)
+    await ana.page.wait_for_function("() => !localStorage.codemojex.includes('emojiIds')")
+    assert await ana.page.locator("#notice").text_content() == ("" if has_arrived else NEVER_SENT)
+    await ana.see("Pick 4 emoji")
+    assert (await room.round()).guess_count == 0
