@@ -51,6 +51,7 @@ class RunSpec:
         workers: The number of worker processes, or None for the default.
         ceiling: The effective room ceiling, or None for the default.
         max_p95_ms: The tester's limit on quiet-room p95 latency, or None to apply ours.
+        is_rate_chosen: Whether the tester gave ``--rate``.
         is_in_ramp: Whether other runs differ from this one in their rate.
         is_control: Whether this is a control run, which is exempt from the latency limits.
     """
@@ -68,6 +69,7 @@ class RunSpec:
     ceiling: int | None
     round_trip_ms: int
     max_p95_ms: int | None = None
+    is_rate_chosen: bool = False
     is_in_ramp: bool = False
     is_control: bool = False
 
@@ -77,7 +79,7 @@ class RunSpec:
 
     def without_rate(self) -> RunSpec:
         """Return what the runs of a ramp have in common. Their duration depends on the rate."""
-        return replace(self, rate=0, duration_s=0, is_in_ramp=False)
+        return replace(self, rate=0, duration_s=0, is_rate_chosen=False, is_in_ramp=False)
 
     @property
     def flood(self) -> Scenario:
@@ -129,6 +131,8 @@ class RunSpec:
         if self.variant != "fair":
             name += f"-{self.variant}"
         name = "-".join([name, *self.choices]).replace(" ", "-")
+        if self.is_rate_chosen and not self.is_in_ramp:
+            name += f"-rate-{self.rate}"
         return f"{name}-control" if self.is_control else name
 
     @property
