@@ -8,7 +8,7 @@ from engine.game.model import Account, Room
 from engine.ids import PlayerId, RoundId
 from engine.store import bans, daily
 from engine.store.statements import Connection
-from engine.store.tables import daily_members, players, rooms, rounds, standings
+from engine.store.tables import players, rooms, rounds, standings
 
 _CHECKED_ROWS: Final = 250
 """The number of top players to check for bans. This exceeds the limit of 200 ignored players."""
@@ -37,16 +37,11 @@ _SELECT_EARLIER_NIGHT: Final = (
     .order_by(_EARLIER_NIGHT_ID.desc().nulls_last())
     .limit(1)
 )
-_IS_DOUBTED: Final = sa.exists().where(
-    daily_members.c.chat_id == sa.bindparam("chat_id"),
-    daily_members.c.player_id == players.c.id,
-    daily.IS_DOUBTED,
-)
 _SELECT_PLAYERS: Final = (
     sa.select(players.c.id, players.c.tg_user_id, players.c.name)
     .select_from(players.join(standings).join(rounds, rounds.c.id == standings.c.round_id))
     .where(_IS_OF_NIGHT, players.c.tg_user_id > 0)  # a deleted player has a negative placeholder
-    .where(~_IS_DOUBTED)
+    .where(~daily.is_doubted(players.c.id))
     .group_by(players.c.id)
     .order_by(
         sa.func.count().filter(rounds.c.winner_id == players.c.id).desc(),

@@ -14,7 +14,7 @@ from engine.game.rules import count_daily_stars
 from engine.ids import ChatId, PlayerId
 from engine.store import bans, daily
 from engine.store.statements import Connection, Insert, Insertion, insert_rows, is_in
-from engine.store.tables import chats, daily_members, leaderboards, players
+from engine.store.tables import chats, leaderboards, players
 
 # Week numbers count from 1970, so 0 and -1 are free to use as sentinels for all-time totals.
 ALL_TIME: Final = 0
@@ -68,16 +68,11 @@ _TIED: Final = _ENTRIES.with_only_columns(sa.func.count()).where(
     leaderboards.c.stars == _SHOWN.c.stars, _IS_VISIBLE
 )
 _NAME: Final = sa.select(players.c.name).where(players.c.id == _SHOWN.c.player_id)
-_IS_DOUBTED: Final = sa.exists().where(
-    daily_members.c.chat_id == sa.bindparam("chat_id"),
-    daily_members.c.player_id == _SHOWN.c.player_id,
-    daily.IS_DOUBTED,
-)
 _SELECT_WINNERS: Final = sa.select(
     _AHEAD.label("ahead"),
     _TIED.label("tied"),
     _NAME.label("name"),
-    _IS_DOUBTED.label("is_doubted"),
+    daily.is_doubted(_SHOWN.c.player_id).label("is_doubted"),
     _SHOWN,
 ).order_by(_SHOWN.c.stars.desc(), _SHOWN.c.player_id)
 
