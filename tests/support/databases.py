@@ -1,7 +1,11 @@
 """Chooses and migrates the database of a test."""
 
+import asyncio
+import tempfile
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import cache
+from pathlib import Path
 
 import pytest
 from sqlalchemy import text
@@ -17,6 +21,15 @@ async def migrate(url: str) -> None:
     database = Database(url)
     await upgrade(database)
     await database.close()
+
+
+@cache
+def build_migrated_sqlite() -> bytes:
+    """Return the content of an empty database with the newest schema. This runs an event loop."""
+    with tempfile.TemporaryDirectory() as folder:
+        path = Path(folder, "template.sqlite")
+        asyncio.run(migrate(f"sqlite:///{path}"))
+        return path.read_bytes()
 
 
 @asynccontextmanager

@@ -177,10 +177,10 @@ async def test_player_who_is_deleted_between_the_two_copies_stays_deleted(
             assert MIRA.name not in (await sql.execute(select(players.c.name))).scalars().all()
 
 
-@pytest.mark.parametrize("name", ["keep?", "a#b", "100%25", "Ana's data"])
 async def test_any_folder_can_hold_the_backup_and_the_data(
-    program_server: Popen[str], tmp_path: Path, name: str
+    program_server: Popen[str], tmp_path: Path
 ) -> None:
+    name = "Ana's data a#b 100%25 keep?"  # these characters mean something in URLs or SQL
     async with open_home(tmp_path / HOME) as services:
         await Room(services).post("/newgame")
     (tmp_path / name).mkdir()
@@ -229,6 +229,21 @@ async def test_backup_is_not_written_to_the_working_directory_of_a_container(
         assert (await run(program_server, tmp_path, image, "backup", f"{tmp_path}/a.zip")).code == 0
 
 
+@pytest.fixture(scope="session")
+def intact_backup(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The backup of a running bot with one open round."""
+    folder = tmp_path_factory.mktemp("backup")
+
+    async def play_and_save() -> None:
+        async with open_home(folder / HOME) as services:
+            await Room(services).post("/newgame")
+            with create_whole(folder / "game.zip") as output:
+                await writer.write(output, services.redis, services.database, was_running=True)
+
+    asyncio.run(play_and_save())
+    return folder / "game.zip"
+
+
 @pytest.mark.parametrize(
     ("member", "change", "reason"),
     [
@@ -243,13 +258,15 @@ async def test_backup_is_not_written_to_the_working_directory_of_a_container(
     ],
 )
 async def test_repacked_backup_is_rejected_before_anything_changes(
-    program_server: Popen[str], tmp_path: Path, member: str, change: Change, reason: str
+    program_server: Popen[str],
+    intact_backup: Path,
+    tmp_path: Path,
+    *,
+    member: str,
+    change: Change,
+    reason: str,
 ) -> None:
-    async with open_home(tmp_path / HOME) as services:
-        await Room(services).post("/newgame")
-        await run(program_server, tmp_path, {}, "backup", "game.zip")
-    shutil.rmtree(tmp_path / HOME)
-    repack(tmp_path / "game.zip", tmp_path / "bad.zip", member, change)
+    repack(intact_backup, tmp_path / "bad.zip", member, change)
     for options in (["--check"], []):
         done = await run(program_server, tmp_path, {}, "restore", *options, "bad.zip")
         assert reason in done.error
