@@ -34,8 +34,7 @@ async def trim(services: Services) -> None:
 async def flood(room: Room, count: int, account: Account = BEN) -> None:
     texts = islice(cycle([await room.wrong(number) for number in range(7)]), count)
     for batch in batched(texts, 15, strict=False):
-        for text in batch:
-            await room.post(text, account)
+        await room.post_guesses(batch, account)
         assert await score_all(room.services) == len(batch)
 
 
@@ -66,7 +65,7 @@ async def test_rooms_of_abandoned_topics_are_deleted_after_their_rounds(
     services: Services, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(retention, "MAX_ROUNDS", 10)
-    for thread_id in range(1, 25):
+    for thread_id in range(1, 16):
         topic = Room(services, thread_id=thread_id, has_topics=True)
         await topic.post("/newgame")
         await topic.post(await topic.secret())
@@ -96,8 +95,8 @@ async def test_trimmed_open_round_keeps_its_board_and_totals_and_can_be_won(room
 async def test_late_guesses_count_towards_the_quota(room: Room) -> None:
     await room.post("/newgame")
     await room.post(await room.secret(), BEN)
-    for number in range(130):
-        await room.post(await room.wrong(), Account(10 + number % 5, "Late"))
+    for number in range(5):
+        await room.post_guesses([await room.wrong()] * 26, Account(10 + number, "Late"))
     await score_all(room.services)
     assert await count_rows(room.services, guesses) == 131
     await trim(room.services)

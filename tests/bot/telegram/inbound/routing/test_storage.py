@@ -69,8 +69,8 @@ async def test_topics_of_a_forum_share_one_limit_on_idempotency_keys(
         topic = Room(services, -7, thread_id=thread_id, has_topics=True)
         await topic.post("/newgame")
         wrong = await topic.wrong()
-        for number in range(400):
-            await topic.post(wrong, Account(100 + number % 10, "Flooder"))
+        for number in range(10):
+            await topic.post_guesses([wrong] * 40, Account(100 + number, "Flooder"))
         await score_all(services)
     assert len(await services.redis.keys("emq:*:d:*")) == 1_001
     assert await topic.post(wrong, message_id=2_002) is Outcome.REPEATED
