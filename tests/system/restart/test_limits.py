@@ -9,11 +9,11 @@ GROUP = Setup("group", {})
 in_each_way = pytest.mark.parametrize("code", ["type code", "tap code", "miniapp code"])
 
 
-@pytest.mark.parametrize("count", [49, 50, 51])
+@pytest.mark.parametrize("count", [4, 5, 6])
 async def test_endgame_does_not_overtake_the_code_behind_many_commands(
     start_evening: StartEvening, count: int
 ) -> None:
-    evening = await start_evening(GROUP, "polling")
+    evening = await start_evening(Setup("group", {"member_commands": 5}), "polling")
     evening.bot.is_urgent_first = False
     await evening.do("Member", *["/board"] * count, "type code")
     await evening.do("Admin", "/endgame")

@@ -461,7 +461,9 @@ async def test_code_is_spared_unless_its_sender_is_faster_than_a_person(
     )
     now_s = services.clock.calendar_ms() // 1_000
     type_wrong = partial(type_texts, group, text=await playing.wrong(), date_s=now_s)
-    updates = type_wrong(create_crowd(telegram, 3_500), 3_500) + type_wrong([ben], earlier_count)
+    # The first 2,000 updates are never shed, and guesses would take longer to handle than talk.
+    updates = type_texts(group, create_crowd(telegram, 2_000), 2_000, "hello", date_s=now_s)
+    updates += type_wrong(create_crowd(telegram, 1_500), 1_500) + type_wrong([ben], earlier_count)
     updates += type_texts(group, [ben], 1, f"Is it {await playing.secret()}?", date_s=now_s)
     await queue_at_telegram(telegram, updates + type_wrong(create_crowd(telegram, 100), 100))
     await fetch_all(services, telegram)

@@ -181,12 +181,13 @@ async def test_mute_does_not_overtake_a_tapped_code_that_waits_for_a_command(
     assert (await playing.round()).winner_id is not None
 
 
+@pytest.mark.capacity(waiting=20)
 async def test_copy_of_the_code_does_not_overtake_a_full_line(
     inbox: Inbox, playing: Room, group: Chat, ana: User, ben: User
 ) -> None:
     code = await playing.secret()
     updates = [build_message(group, ana, "/settings"), build_message(group, ben, code)]
-    updates += build_updates(group, ana, "/g nonsense", 500)
+    updates += build_updates(group, ana, "/g nonsense", 20)
     await inbox.store([*updates, build_message(group, ana, code)])
     assert await score_all(playing.services) == 0
     await deliver(inbox, playing.services, [])
