@@ -11,7 +11,6 @@ from engine.game.days import local_day_of, weekday_of
 from engine.game.model import ChatLocation
 from engine.game.nights import NightTime
 from engine.service.core.context import Services
-from engine.service.workers import scheduler, timers
 from engine.store import game_nights, rooms
 from testbed.fake_telegram import Chat, User
 from tests.bot.running import RunBot
@@ -35,22 +34,17 @@ async def test_admin_chooses_the_day_and_then_the_hour(group: Chat, ana: User) -
     group.telegram.assert_clean()
 
 
-@pytest.mark.usefixtures("no_chat_limits")
+@pytest.mark.usefixtures("no_chat_limits", "quick_timers")
 @pytest.mark.slow
 async def test_month_of_a_group(
     run_bot: RunBot,
     services: Services,
     group: Chat,
     clock: Clock,
-    monkeypatch: pytest.MonkeyPatch,
     *,
     ana: User,
     ben: User,
 ) -> None:
-    for name in ("_SWEEP_S", "_CLOCK_S"):
-        monkeypatch.setattr(timers, name, 0.05)
-    for module in (scheduler, timers):
-        monkeypatch.setattr(module, "STEP_MS", 20)
     players = [(ana, ben), (ben, ana)]
     async with run_bot(calls_per_second=0) as bot:
         await group.send(ana, "/rules")

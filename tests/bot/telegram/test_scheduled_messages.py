@@ -5,12 +5,10 @@ from collections.abc import AsyncIterator
 import pytest
 
 from bot.settings import Settings
-from bot.telegram.inbound.receiving import polling
 from bot.telegram.outbound import card_editor
 from engine.game.model import ChatLocation
 from engine.service.core.context import Services
 from engine.service.operators.blocks import set_block
-from engine.service.workers import scheduler, timers
 from testbed.fake_telegram import Chat, FakeTelegram, Message, User
 from testbed.room import OLGA
 from testbed.rounds import live_boards, read_round, start_round
@@ -21,7 +19,7 @@ from tests.bot.telegram.daily import solve, solve_from_card
 from tests.bot.telegram.guessing import choose, open_menu
 from tests.bot.telegram.nights import go_to, set_night, win
 
-pytestmark = pytest.mark.usefixtures("no_chat_limits")
+pytestmark = pytest.mark.usefixtures("no_chat_limits", "quick_timers")
 
 
 @pytest.fixture
@@ -30,11 +28,6 @@ async def bot(
 ) -> AsyncIterator[Settings]:
     """A bot at noon on a Thursday, whose timers don't wait."""
     monkeypatch.setattr(card_editor, "_CHECK_S", 0.05)
-    monkeypatch.setattr(polling, "_POLL_S", 0)  # events wait for a poll after the clock has moved
-    for name in ("_SWEEP_S", "_CLOCK_S"):
-        monkeypatch.setattr(timers, name, 0.05)
-    for module in (scheduler, timers):
-        monkeypatch.setattr(module, "STEP_MS", 20)
     clock.go_to(12)
     async with run_bot(calls_per_second=0) as settings:
         yield settings
