@@ -14,7 +14,7 @@ def no_heartbeat(monkeypatch: pytest.MonkeyPatch) -> None:
 def no_connection_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
     """A server that is slow on a busy machine must not count as unavailable."""
     for timeout in ("socket_timeout", "socket_connect_timeout"):
-        monkeypatch.setitem(clients._OPTIONS, timeout, 600)
+        monkeypatch.setitem(clients._OPTIONS, timeout, None)
     monkeypatch.setattr("engine.store.postgres._COMMAND_TIMEOUT_S", 600)
     monkeypatch.setattr("engine.store.primary._CONNECT_TIMEOUT_S", 600)
 
