@@ -10,13 +10,14 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from engine import redis_keys
+from engine.game.model import Account
 from engine.game.rules import MISS_LIMIT
 from engine.ids import RoomId
 from engine.lanes.server import read_script
 from engine.service.core.context import Services
 from engine.service.core.work import UnitOfWork
 from engine.service.play.validation import ValidGuess
-from engine.store import guesses, players
+from engine.store import bans, guesses, players
 
 _TTL_S: Final = 3_600
 _RECORD_REFUSED: Final = read_script("engine.service", "record_refused")
@@ -36,7 +37,7 @@ async def _record_in_round(services: Services, refused: Sequence[ValidGuess]) ->
     keys = []
     values: list[int | str] = [MISS_LIMIT, _TTL_S, refused[0].round.id]
     for guess in refused:
-        keys.append(redis_keys.refused_guesses(guess.room.id, guess.account.tg_user_id))
+        keys.append(_build_key(guess.room.id, guess.account))
         values += [guess.request.received_ms or services.clock.now_ms(), " ".join(guess.emoji_ids)]
     await services.redis.register_script(_RECORD_REFUSED)(keys, values)
 
@@ -49,7 +50,7 @@ async def count_misses(
     account = await players.find_account(work.sql, code.player_id)
     if account is None:
         return scored_count
-    key = redis_keys.refused_guesses(room_id, account.tg_user_id)
+    key = _build_key(room_id, account)
     members: Any = await work.services.redis.zrangebyscore(key, 0, received_ms)
     entries = [member.decode().split() for member in members]
     refused = {tuple(emoji_ids) for round_id, *emoji_ids in entries if round_id == code.round_id}
@@ -57,3 +58,7 @@ async def count_misses(
         return scored_count
     scored = await guesses.list_best(work.sql, code.round_id, MISS_LIMIT, code.player_id)
     return scored_count + len(refused - {each.emoji_ids for each in scored})
+
+
+def _build_key(room_id: RoomId, account: Account) -> str:
+    return redis_keys.refused_guesses(room_id, bans.hash_account(account.tg_user_id))

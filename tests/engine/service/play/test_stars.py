@@ -14,8 +14,10 @@ from engine.service.core.context import Services
 from engine.service.core.requests import Outcome
 from engine.service.play.miniapp_views import read_room_view
 from engine.service.workers.scoring import score_guesses
+from engine.store.bans import hash_account
 from engine.store.tables import guesses, rounds
 from testbed.room import ANA, BEN, MIRA, Room, score_all
+from tests.engine.service.deleting import finish_deletions, press_delete
 from tests.support.samples import OVER
 from tests.support.services import PassTime
 
@@ -179,7 +181,7 @@ async def test_refusals_of_others_and_after_the_code_cost_nothing(
     await room.post(await room.secret(), ANA)
     pass_time(1)
     await send_refused(room, wrong)
-    key = redis_keys.refused_guesses((await room.round()).room_id, ANA.tg_user_id)
+    key = redis_keys.refused_guesses((await room.round()).room_id, hash_account(ANA.tg_user_id))
     assert await room.services.redis.zcard(key) == 50
     await score_all(room.services)
     assert await read_stars(room) == {"Ana": 3}
@@ -197,5 +199,15 @@ async def test_refusals_of_an_earlier_round_cost_nothing_and_make_room(
         await score_all(room.services)
         await room.post("/newgame")
     assert await read_stars(room) == {"Ana": 3}
-    key = redis_keys.refused_guesses((await room.round()).room_id, ANA.tg_user_id)
+    key = redis_keys.refused_guesses((await room.round()).room_id, hash_account(ANA.tg_user_id))
     assert await room.services.redis.zcard(key) == (refused_now or 50)
+
+
+async def test_refusals_leave_no_user_id_in_redis_after_a_deletion(room: Room) -> None:
+    zelda = Account(987_654_321, "Zelda")
+    await fill_room(room)
+    assert await room.post(await room.wrong(), zelda) is Outcome.REJECTED
+    assert await room.services.redis.keys("*:misses:*")
+    await press_delete(room, zelda)
+    await finish_deletions(room.services)
+    assert await room.services.redis.keys(f"*{zelda.tg_user_id}*") == []
