@@ -172,16 +172,20 @@ async def test_silence_in_which_no_post_has_failed_is_not_waited_for(
     assert await evening.room.is_over()
 
 
-async def test_restart_of_a_busy_bot_waits_as_long_as_it_was_down(
-    start_evening: StartEvening,
+@pytest.mark.parametrize("downtime_s", [12, 50])
+async def test_restart_of_a_busy_bot_waits_for_queued_presses_but_not_for_retries(
+    start_evening: StartEvening, downtime_s: int
 ) -> None:
     evening = await start_evening(GROUP, "webhook")
-    poster = Poster(evening, Conditions((Outage(-10, 12, is_crash=True),)))
-    await poster.start(-12)
+    poster = Poster(evening, Conditions((Outage(2 - downtime_s, downtime_s, is_crash=True),)))
+    await poster.start(-downtime_s)
     await poster.run_until(8)
     assert not await evening.room.is_over(), "a player's presses arrive one at a time"
-    await poster.run_until(25)
+    await poster.run_until(20)
+    await evening.do("Starter", "tap code")
+    await poster.run_until(22)
     assert await evening.room.is_over()
+    assert await evening.read_first_winner() is None
 
 
 async def test_first_start_of_a_busy_webhook_is_no_outage(start_evening: StartEvening) -> None:

@@ -34,6 +34,8 @@ It discards a press at the first failure after this long, because the retry woul
 """
 _IDLE_SILENCE_MS: Final = CHECK_S * 1_000 + _TRANSIT_MS
 """While nothing is pending, a silence this long is only the interval between two checks."""
+_LAST_PRESSES_MS: Final = 10_000
+"""How long the end of a backlog may take, because each player's presses arrive one at a time."""
 _BUSY_SAVE_MS: Final = 1_000
 _IDLE_SAVE_MS: Final = 20_000
 """Even an idle bot saves its time, or the next process would take the quiet for an outage."""
@@ -71,6 +73,8 @@ class WebhookTime:
         self._error_date: datetime | None = None
         self._failed_ms = 0
         """When this process last learned of a failed post, or 0."""
+        self._troubled_ms = 0
+        """When a status last showed an error or a backlog."""
         self._postponed_ms = 0
         self._stored_ms = 0
         self._late_chats = TTLCache[int, None](CONNECTIONS, _TRANSIT_MS, self._clock.now_ms)
@@ -118,9 +122,14 @@ class WebhookTime:
         self._has_pending = True
 
     def _record_error(self, info: WebhookInfo) -> None:
+        now_ms = self._clock.now_ms()  # Telegram's clock may differ from ours
         if info.last_error_date not in {None, self._error_date}:
-            self._failed_ms = self._clock.now_ms()  # Telegram's clock may differ from ours
+            self._failed_ms = now_ms
         self._error_date = info.last_error_date
+        if info.last_error_date is not None or info.pending_update_count > CONNECTIONS:
+            self._troubled_ms = now_ms
+        elif now_ms >= self._troubled_ms + _LAST_PRESSES_MS:
+            self._failed_ms = 0  # a restart has reset the backoff, so no retry is outstanding
 
     def _needs_wait(self, silence: _Silence, asked_ms: int) -> bool:
         """Return whether a post may have failed in a silence, or may still be on its way."""
