@@ -102,10 +102,11 @@ async def describe_busiest(services: Services, traffic: Traffic) -> str:
     lines = [
         f"Busiest room: {_name(peak, room)}.",
         f"It sends {_format_rates(peak)}, which is {share:.0%} of all updates.",
-        *_advise(peak, room),
     ]
-    is_main_cause = share > 1 / 2
-    if is_main_cause and room and not room.is_private and not room.is_blocked:
+    if share <= 1 / 2:  # a limit would punish a room without helping the others
+        return "\n".join(lines)
+    lines += _advise(peak, room)
+    if room and not room.is_private and not room.is_blocked:
         lines += ["If polling stays behind, block the group:", f"codemojex block {room.tg_chat_id}"]
     return "\n".join(lines)
 

@@ -122,9 +122,9 @@ async def test_group_that_is_already_blocked_gets_no_command(
     assert (await reporter.read_next_report()).endswith("\nThe group is blocked.")
 
 
-@pytest.mark.parametrize(("rate", "suggests_block"), [(900, True), (60, False)])
-async def test_polling_alert_names_the_busiest_room_and_suggests_a_block_if_it_dominates(
-    services: Services, reporter: Reporter, rate: int, *, suggests_block: bool
+@pytest.mark.parametrize(("rate", "dominates"), [(900, True), (60, False)])
+async def test_polling_alert_names_the_busiest_room_and_suggests_commands_if_it_dominates(
+    services: Services, reporter: Reporter, rate: int, *, dominates: bool
 ) -> None:
     _, room_id = await open_room(services, -1, "Spammers")
     services.metrics.polling_behind_ms = 61_000
@@ -133,5 +133,5 @@ async def test_polling_alert_names_the_busiest_room_and_suggests_a_block_if_it_d
     alert = reporter.chat.sent[-1].text
     assert alert.startswith("🔴 Polling has been behind")
     assert f"Busiest room: “\u2068Spammers\u2069”, {room_id}." in alert
-    assert f"codemojex set {room_id} {LIMITS}" in alert.splitlines()
-    assert ("codemojex block -1" in alert.splitlines()) == suggests_block
+    assert (f"codemojex set {room_id} {LIMITS}" in alert.splitlines()) == dominates
+    assert ("codemojex block -1" in alert.splitlines()) == dominates
