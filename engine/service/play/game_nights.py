@@ -6,6 +6,7 @@
 from collections.abc import Collection
 from typing import Final
 
+from engine.game.days import HOUR_MS
 from engine.game.messages import BoardUpdate, NightCall, NightWithoutTopic
 from engine.game.model import ChatLocation, Room, Round
 from engine.game.nights import NIGHT_MS
@@ -29,6 +30,8 @@ from engine.store import breaks, game_nights, plans, rooms, rounds
 _MAX_CHECKED: Final = 50
 """More than a batch, so that a few chats whose updates are pending don't hold up the others."""
 _BREAK_BATCH_SIZE: Final = 100
+_SAME_EVENING_MS: Final = 12 * HOUR_MS
+"""A night that is still on is extended, unless a pause has carried it over from another day."""
 
 
 async def find_due_nights(
@@ -105,7 +108,9 @@ async def _begin(work: UnitOfWork, room: Room, running: Round | None, night_ms: 
         return
     if running is not None:
         night_ms += running.time_played_ms(work.now_ms)
-        night_id = running.night_id or running.id  # a night that is still on is extended
+        night_id = running.id
+        if running.night_id is not None and work.now_ms - running.opened_ms < _SAME_EVENING_MS:
+            night_id = running.night_id
         await rounds.update(
             sql, running.id, night_id=night_id, night_ms=night_ms, is_game_night=False
         )

@@ -1,6 +1,7 @@
 """For an hour, each win starts the next round of a game night. Date 0 is a Sunday."""
 
 import asyncio
+from unittest.mock import ANY
 
 import pytest
 
@@ -8,6 +9,7 @@ from engine import redis_keys
 from engine.game.messages import (
     AdminAction,
     Evening,
+    GuessList,
     NightCall,
     NightOver,
     NightWinner,
@@ -322,6 +324,41 @@ async def test_night_that_begins_during_another_extends_it(night: Room, calendar
     assert list_table((await win(night, BEN)).evening) == [(1, "Ben", 2)]
     await night.post("/newgame")
     assert await read_end(night, calendar) == 120
+
+
+async def test_wins_of_a_night_that_was_paused_for_a_day_do_not_count_tonight(
+    night: Room, calendar: Calendar
+) -> None:
+    await win(night, BEN)
+    await night.post("/newgame")
+    await night.post("/pause")
+    calendar.go_to(1, "19:55")
+    await night.post("/resume")
+    calendar.go_to(1, "20:00")
+    await run_nights(night)
+    assert list_table((await win(night, ANA)).evening) == [(1, "Ana", 1)]
+
+
+async def test_member_who_ended_the_break_hears_that_only_admins_end_the_round(night: Room) -> None:
+    await win(night, BEN)
+    for command in ("/newgame", "/endgame"):
+        await night.post(command, BEN, is_admin=False)
+    assert await night.messages(Rejection) == [Rejection(Reason.NOT_ADMIN, "Ben")]
+
+
+async def test_guesses_lists_the_last_round_until_the_next_one_has_a_guess(night: Room) -> None:
+    await night.post("/guesses")
+    await win(night, BEN, ANA)
+    await night.post("/newgame")
+    await night.post("/guesses")
+    await night.post(await night.wrong())
+    await score_all(night.services)
+    await night.post("/guesses")
+    assert await night.messages(GuessList) == [
+        GuessList(1),
+        GuessList(1, None, 2, ANY),
+        GuessList(2, None, 1, ANY),
+    ]
 
 
 async def test_end_of_a_timed_pause_in_a_break_is_announced(
