@@ -188,6 +188,36 @@ async def test_restart_of_a_busy_bot_waits_for_queued_presses_but_not_for_retrie
     assert await evening.read_first_winner() is None
 
 
+async def test_backlog_of_one_chat_holds_no_other_deadline_after_a_restart(
+    start_evening: StartEvening,
+) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    await wait(evening, 560)
+    await evening.do("Member", *["talk elsewhere"] * 200)
+    evening.pass_time(40)
+    await evening.bot.miss_updates()
+    await evening.bot.restart()
+    await crawl(evening, 16)
+    assert await evening.room.is_over()
+
+
+async def test_tapped_code_wins_if_no_post_arrives_for_a_while_after_a_restart(
+    start_evening: StartEvening,
+) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    await wait(evening, 590)
+    await evening.do("Member", "tap code")
+    evening.pass_time(22)
+    await evening.bot.miss_updates()
+    await evening.bot.restart()
+    for _ in range(11):
+        evening.pass_time(1)
+        await evening.bot.check_status()
+    await crawl(evening, len(evening.bot.pending))
+    await evening.bot.finish()
+    assert await evening.read_first_winner() == "Member"
+
+
 async def test_first_start_of_a_busy_webhook_is_no_outage(start_evening: StartEvening) -> None:
     evening = await start_evening(GROUP, "webhook")
     await evening.bot.services.redis.delete(redis_keys.LAST_UPDATE)

@@ -74,7 +74,7 @@ class WebhookTime:
         self._failed_ms = 0
         """When this process last learned of a failed post, or 0."""
         self._troubled_ms = 0
-        """When a status last showed an error or a backlog."""
+        """When posts last seemed to be failing, or to be waiting for a connection."""
         self._postponed_ms = 0
         self._stored_ms = 0
         self._late_chats = TTLCache[int, None](CONNECTIONS, _TRANSIT_MS, self._clock.now_ms)
@@ -126,7 +126,8 @@ class WebhookTime:
         if info.last_error_date not in {None, self._error_date}:
             self._failed_ms = now_ms
         self._error_date = info.last_error_date
-        if info.last_error_date is not None or info.pending_update_count > CONNECTIONS:
+        is_cut_off = info.last_error_date is not None or self._stored_ms < self._failed_ms
+        if is_cut_off or self._is_congested:
             self._troubled_ms = now_ms
         elif now_ms >= self._troubled_ms + _LAST_PRESSES_MS:
             self._failed_ms = 0  # a restart has reset the backoff, so no retry is outstanding
