@@ -71,8 +71,20 @@ async def send_dated(evening: Evening, number: int, step: Step, text: str) -> No
     await evening.send(number, step, text)
 
 
+async def read_settled_result(evening: Evening) -> object:
+    """A timer that a late command has set waits for the watermark, which is saved once a second."""
+    evening.pass_time(1)
+    await evening.bot.finish()
+    return await evening.read_result()
+
+
 @pytest.mark.parametrize("kind", ["group", "forum", "comments", "private"])
 @settings(_SETTINGS, max_examples=_SETTINGS.max_examples // 4)
+@example(
+    steps=[Step(0, "Admin", "/pause 5", 0), Step(400, "Admin", "type wrong", 0)],
+    last_wait_s=5,
+    is_scorer_first=False,
+)
 @given(
     steps=st.lists(_STEP, min_size=1, max_size=10),
     last_wait_s=_LAST_WAIT_S,
@@ -95,7 +107,7 @@ async def test_downtime_changes_no_result(
         await send_dated(prompt, number, step, texts[-1])
         await prompt.bot.finish()
     last_wait_s = await wait_promptly(prompt, played, last_wait_s)
-    expected = await prompt.read_result()
+    expected = await read_settled_result(prompt)
 
     late = await start_evening(Setup(kind, {}), "polling")
     for number, (step, text) in enumerate(zip(played, texts, strict=True)):
@@ -108,7 +120,7 @@ async def test_downtime_changes_no_result(
         await late.bot.receive_all()
         await late.bot.score()
     await late.bot.finish()
-    assert await late.read_result() == expected
+    assert await read_settled_result(late) == expected
 
 
 # Under any limits, the first code wins.
