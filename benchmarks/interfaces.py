@@ -187,7 +187,7 @@ class _Timer:
         await self._time("night: win", _ask(group, "".join(round_.theme.emoji_of(round_.secret))))
         await self._time("night: next round", _ask(group, "/newgame"))
         await self._time("night: /endgame", _ask(group, "/endgame"))
-        assert "wins the evening" in group.sent[-1].text, group.sent[-1].text
+        assert "Game night is over" in group.sent[-1].text, group.sent[-1].text
 
     async def _time_miniapp(self) -> None:
         owner = self._group.owner
