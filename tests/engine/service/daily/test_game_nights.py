@@ -51,7 +51,7 @@ async def test_night_starts_once_on_its_weekday_in_the_groups_size_and_zone(
     assert [each.urgency for each in await room.messages(BoardUpdate)] == [Urgency.BULK]
 
     await room.post("/endgame", BEN, is_admin=False)
-    assert await room.messages(Rejection) == [Rejection(Reason.NOT_STARTER, "Ben")]
+    assert await room.messages(Rejection) == [Rejection(Reason.NOT_ADMIN, "Ben")]
     await room.post("/endgame")
     assert not await run_nights(room)
     (over,) = await room.messages(RoundOver)
