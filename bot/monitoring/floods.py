@@ -16,7 +16,8 @@ from engine.ids import RoomId
 from engine.lanes import write_even_if_full
 from engine.service.core import directory
 from engine.service.core.context import Services
-from engine.service.core.telemetry.traffic import Location, Traffic
+from engine.service.core.raw_updates import Location
+from engine.service.core.telemetry.traffic import Traffic
 
 _FLOOD_RATE: Final = 6_000
 """The updates per minute from which a room floods: 50 people who each tap twice per second."""
