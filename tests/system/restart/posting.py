@@ -121,7 +121,7 @@ class Poster:
         if any(it.is_crash and it.end_s == now_s for it in conditions.outages):
             await self._restart()
         if conditions.has_tapper:
-            await self._tap()
+            await self.tap()
         if conditions.fail_every_s and now_s % conditions.fail_every_s == 0:
             self._bot.fail_post()
         has_played = await self._post_pending(outage)
@@ -151,7 +151,8 @@ class Poster:
         }
         await self._updates.add("message", message)
 
-    async def _tap(self) -> None:
+    async def tap(self) -> None:
+        """Let Starter press a button that changes nothing."""
         round_ = await self._evening.room.round()
         chat = self._bot.telegram.chats[self._evening.room.location.tg_chat_id]
         await build_press(

@@ -188,6 +188,35 @@ async def test_restart_of_a_busy_bot_waits_for_queued_presses_but_not_for_retrie
     assert await evening.read_first_winner() is None
 
 
+async def test_tapped_code_wins_behind_its_players_slow_presses_after_a_restart(
+    start_evening: StartEvening,
+) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    await wait(evening, 590)
+    await evening.do("Member", *["tap wrong"] * 4, "tap code")
+    evening.pass_time(40)
+    await evening.bot.miss_updates()
+    await evening.bot.restart()
+    assert len(evening.bot.pending) > 20
+    await crawl(evening, len(evening.bot.pending))
+    await evening.bot.finish()
+    assert await evening.read_first_winner() == "Member"
+
+
+@pytest.mark.parametrize(("first_press_s", "end_s"), [(2, 42), (8, 16)])
+async def test_steady_tapper_extends_the_wait_after_a_restart_at_most_to_the_downtime(
+    start_evening: StartEvening, first_press_s: int, end_s: int
+) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    poster = Poster(evening, Conditions((Outage(-28, 30, is_crash=True),)))
+    await poster.start(-30)
+    await poster.run_until(first_press_s)
+    while poster.now_s < end_s:
+        await poster.tap()
+        await poster.run_until(poster.now_s + 1)
+    assert await evening.room.is_over()
+
+
 async def test_backlog_of_one_chat_holds_no_other_deadline_after_a_restart(
     start_evening: StartEvening,
 ) -> None:

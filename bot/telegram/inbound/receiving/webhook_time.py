@@ -13,6 +13,7 @@ from cachetools import TTLCache
 from telegram import WebhookInfo
 
 from bot.telegram.client.api import Json
+from bot.telegram.inbound.receiving.webhook_backlog import TRANSIT_MS, Backlog
 from bot.telegram.inbound.routing.inbox import Inbox
 from bot.telegram.inbound.routing.lost_presses import NEARLY_FULL
 from bot.telegram.inbound.routing.stream import PRESS_LIFETIME_MS, mark_if_late
@@ -24,18 +25,14 @@ from engine.service.core.timing.watermark import save_chat_watermark
 CONNECTIONS: Final = 100
 CHECK_S: Final = 4
 """The interval for checking the delivery status while nothing is pending. Deadlines wait for it."""
-_TRANSIT_MS: Final = 3_000
-"""How long a post may be on its way, including one retry."""
 _MIN_BACKOFF_MS: Final = 2_000
 _MAX_BACKOFF_MS: Final = 120_000
 """After a failure, Telegram waits about as long as the post has been failing, up to this limit.
 
 It discards a press at the first failure after this long, because the retry would be too late.
 """
-_IDLE_SILENCE_MS: Final = CHECK_S * 1_000 + _TRANSIT_MS
+_IDLE_SILENCE_MS: Final = CHECK_S * 1_000 + TRANSIT_MS
 """While nothing is pending, a silence this long is only the interval between two checks."""
-_LAST_PRESSES_MS: Final = 10_000
-"""How long the end of a backlog may take, because each player's presses arrive one at a time."""
 _BUSY_SAVE_MS: Final = 1_000
 _IDLE_SAVE_MS: Final = 20_000
 """Even an idle bot saves its time, or the next process would take the quiet for an outage."""
@@ -54,7 +51,7 @@ class _Silence(NamedTuple):
     @property
     def retried_ms(self) -> int:
         """By when the posts that failed in this period have arrived."""
-        return self.end_ms + min(self.length_ms, _MAX_BACKOFF_MS) + _TRANSIT_MS
+        return self.end_ms + min(self.length_ms, _MAX_BACKOFF_MS) + TRANSIT_MS
 
 
 class WebhookTime:
@@ -73,11 +70,10 @@ class WebhookTime:
         self._error_date: datetime | None = None
         self._failed_ms = 0
         """When this process last learned of a failed post, or 0."""
-        self._troubled_ms = 0
-        """When posts last seemed to be failing, or to be waiting for a connection."""
+        self._backlog = Backlog(self._clock)
         self._postponed_ms = 0
         self._stored_ms = 0
-        self._late_chats = TTLCache[int, None](CONNECTIONS, _TRANSIT_MS, self._clock.now_ms)
+        self._late_chats = TTLCache[int, None](CONNECTIONS, TRANSIT_MS, self._clock.now_ms)
         self._newest_ms = 0
         """When the newest stored message was sent."""
         self._reached_ms = 0
@@ -96,7 +92,7 @@ class WebhookTime:
     @property
     def _is_postponing(self) -> bool:
         """Whether our own servers have an outage. Posts that don't need them still get through."""
-        return self._clock.now_ms() < self._postponed_ms + _TRANSIT_MS
+        return self._clock.now_ms() < self._postponed_ms + TRANSIT_MS
 
     async def record_status(self, info: WebhookInfo, asked_ms: int) -> None:
         """Stop waiting if ``getWebhookInfo`` shows that there is nothing to retry.
@@ -122,19 +118,19 @@ class WebhookTime:
         self._has_pending = True
 
     def _record_error(self, info: WebhookInfo) -> None:
-        now_ms = self._clock.now_ms()  # Telegram's clock may differ from ours
         if info.last_error_date not in {None, self._error_date}:
-            self._failed_ms = now_ms
+            self._failed_ms = self._clock.now_ms()  # Telegram's clock may differ from ours
+            self._backlog.record_failure()
         self._error_date = info.last_error_date
-        is_cut_off = info.last_error_date is not None or self._stored_ms < self._failed_ms
-        if is_cut_off or self._is_congested:
-            self._troubled_ms = now_ms
-        elif now_ms >= self._troubled_ms + _LAST_PRESSES_MS:
-            self._failed_ms = 0  # a restart has reset the backoff, so no retry is outstanding
 
     def _needs_wait(self, silence: _Silence, asked_ms: int) -> bool:
-        """Return whether a post may have failed in a silence, or may still be on its way."""
-        return self._failed_ms > silence.start_ms or asked_ms < silence.end_ms + _TRANSIT_MS
+        """Return whether an update that was sent in a silence may still be pending."""
+        if asked_ms < silence.end_ms + TRANSIT_MS:
+            return True
+        if self._failed_ms <= silence.start_ms:
+            return False
+        # Deleting the webhook at startup clears the error and the backoff, so no retry is due.
+        return self._error_date is not None or not self._backlog.is_drained
 
     async def _notice_long_silence(self) -> None:
         """Adopt the time of other processes. If they had no contact either, presses may be lost."""
@@ -201,6 +197,7 @@ class WebhookTime:
                         services.redis, services.clock, tg_chat_id, sent_ms
                     )
                     services.background.spawn(saving)
+        self._backlog.record_stored(updates, is_congested=self._is_congested)
         if not self._is_postponing:
             self._follow_post()
 
@@ -215,7 +212,7 @@ class WebhookTime:
         """Move the time to the last post, but not past a silence that is still waited for."""
         now_ms = self._clock.now_ms()
         starts_ms = [each.start_ms for each in self._silences if each.retried_ms > now_ms]
-        self._set_time(min([self._reached_ms, *starts_ms]) - _TRANSIT_MS, is_caught_up=False)
+        self._set_time(min([self._reached_ms, *starts_ms]) - TRANSIT_MS, is_caught_up=False)
         if self._time_ms >= self._saved_ms + save_interval_ms:
             self._saved_ms = self._time_ms
             self._stream.save()
