@@ -66,13 +66,7 @@ async def check_persistence(settings: Settings) -> None:
     if settings.redis_url is None or settings.redis_may_lose_guesses:
         return
     async with open_redis(settings.redis_url.get_secret_value()) as redis:
-        primaries = await clients.describe_primaries(redis)
-        updates = queues.build_update_queues(redis, settings, settings.partitions)
-        guesses = queues.build_guess_queues(redis, settings, settings.partitions)
-        policies = {
-            await read_sync_policy(each) for each in queues.find_primaries(redis, updates, guesses)
-        }
-    verdicts = {judge_durability(server, policy) for server in primaries for policy in policies}
+        verdicts = await _judge_primaries(redis, settings)
     if verdicts & {Durability.VOLATILE, Durability.UNSYNCED}:
         raise ProgramError(
             "the server in REDIS_URL can lose accepted guesses, because it evicts keys, or has no "
@@ -88,6 +82,18 @@ async def check_persistence(settings: Settings) -> None:
             "CODEMOJEX_REDIS_MAY_LOSE_GUESSES=true",
             ExitCode.USAGE,
         )
+
+
+async def _judge_primaries(redis: RedisClient, settings: Settings) -> set[Durability]:
+    """Judge every INFO reply by every sync policy, because a cluster's can't be paired up."""
+    servers = await clients.describe_primaries(redis)
+    updates = queues.build_update_queues(redis, settings, settings.partitions)
+    guesses = queues.build_guess_queues(redis, settings, settings.partitions)
+    verdicts: set[Durability] = set()
+    for primary in queues.find_primaries(redis, updates, guesses):
+        policy = await read_sync_policy(primary)
+        verdicts.update(judge_durability(server, policy) for server in servers)
+    return verdicts
 
 
 async def check_replicas(redis: RedisClient, needed: int) -> None:

@@ -2,6 +2,7 @@
 
 The databases can't do this themselves: ``lower`` and ``ILIKE`` only handle ASCII on SQLite, and on
 PostgreSQL with the C locale. A change here needs a migration that recomputes ``chats.search_key``.
+Released migrations import ``build_key``, so it must keep its name and module.
 """
 
 import unicodedata  # noqa: TID251 - ``regex`` can't split off accents

@@ -167,7 +167,10 @@ def read_envelope(update: Json) -> Envelope:
     """Wrap a sanitized update in an ``Envelope``."""
     content = find_content(update) or find_membership_change(update)
     is_from_miniapp = MINIAPP_GUESS in update
-    tg_chat_id = content["location"][0] if is_from_miniapp else find_chat_id(update)
+    if is_from_miniapp:
+        tg_chat_id, _thread_id = content["location"]
+    else:
+        tg_chat_id = find_chat_id(update)
     if tg_chat_id is None:  # malformed, or of an unknown type
         return Envelope(update, {}, UpdateKind.CHATTER, tg_chat_id=0, tg_sender_id=0)
     if "message" in update:
