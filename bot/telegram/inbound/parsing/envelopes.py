@@ -11,6 +11,7 @@ from bot.telegram.client.api import Json
 from bot.telegram.inbound.parsing.senders import REJECTION_FORMAT, is_automated
 from engine import ids
 from engine.game.messages import Rejection
+from engine.game.model import ChatLocation
 from engine.game.request_id import Press, RequestId, message_request_id
 from engine.game.settings import Choice, MenuPage
 from engine.service.core.queues.update_metadata import UpdateMetadata
@@ -167,10 +168,9 @@ def read_envelope(update: Json) -> Envelope:
     """Wrap a sanitized update in an ``Envelope``."""
     content = find_content(update) or find_membership_change(update)
     is_from_miniapp = MINIAPP_GUESS in update
+    tg_chat_id = find_chat_id(update)
     if is_from_miniapp:
-        tg_chat_id, _thread_id = content["location"]
-    else:
-        tg_chat_id = find_chat_id(update)
+        tg_chat_id = ChatLocation(*content["location"]).tg_chat_id
     if tg_chat_id is None:  # malformed, or of an unknown type
         return Envelope(update, {}, UpdateKind.CHATTER, tg_chat_id=0, tg_sender_id=0)
     if "message" in update:
