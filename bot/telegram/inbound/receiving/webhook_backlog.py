@@ -34,11 +34,13 @@ class Backlog:
 
     @property
     def is_drained(self) -> bool:
+        """Whether everything that was sent before the last failure has probably arrived."""
         if self._flowing_ms is None or self._tg_player_ids:
             return False
         return self._clock.now_ms() >= self._flowing_ms + _MIN_DRAIN_MS
 
     def record_failure(self) -> None:
+        """Record that a post has failed. The backlog drains from the next one that gets through."""
         self._flowing_ms = None
 
     def record_stored(self, updates: Sequence[Json], *, is_congested: bool) -> None:
