@@ -19,9 +19,10 @@ from engine.game.messages import (
 )
 from engine.game.model import Account
 from engine.game.nights import EVERY_DAY, NightTime
-from engine.game.settings import OFF, ON, Setting
+from engine.game.settings import OFF, ON, MenuPage, Setting
 from engine.service.admin.bans import record_departure
 from engine.service.admin.pause import end_due_pauses
+from engine.service.admin.settings import read_settings
 from engine.service.core.context import Services
 from engine.service.core.directory import register_room
 from engine.service.core.requests import Outcome
@@ -344,6 +345,26 @@ async def test_member_who_ended_the_break_hears_that_only_admins_end_the_round(n
     for command in ("/newgame", "/endgame"):
         await night.post(command, BEN, is_admin=False)
     assert await night.messages(Rejection) == [Rejection(Reason.NOT_ADMIN, "Ben")]
+
+
+async def list_ignorable(room: Room) -> list[tuple[str, int]]:
+    registered = await register_room(room.services, room.location)
+    view = await read_settings(room.services, registered, MenuPage(Setting.IGNORE))
+    return [(each.account.name, each.guess_count) for each in view.players]
+
+
+@on_both
+async def test_players_of_the_round_before_a_break_can_still_be_ignored(night: Room) -> None:
+    await win(night, BEN, ANA, ANA)
+    await night.post("/newgame", MIRA, is_admin=False)
+    assert await list_ignorable(night) == [("Mira", 0), ("Ana", 2), ("Ben", 1)]
+    await win(night, ANA)
+    assert await list_ignorable(night) == [("Mira", 0), ("Ana", 1), ("Ben", 1)]
+    await night.post("/newgame")
+    assert await list_ignorable(night) == [("Ana", 1)]
+    for command in ("/endgame", "/newgame"):
+        await night.post(command)
+    assert await list_ignorable(night) == [("Ana", 0)]
 
 
 async def test_guesses_lists_the_last_round_until_the_next_one_has_a_guess(night: Room) -> None:
