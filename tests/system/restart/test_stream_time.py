@@ -1,5 +1,8 @@
 """Deadlines and timed pauses follow the time of the updates that the bot has read."""
 
+import asyncio
+from itertools import batched
+
 import pytest
 from sqlalchemy import select
 
@@ -188,18 +191,45 @@ async def test_restart_of_a_busy_bot_waits_for_queued_presses_but_not_for_retrie
     assert await evening.read_first_winner() is None
 
 
-async def test_tapped_code_wins_behind_its_players_slow_presses_after_a_restart(
-    start_evening: StartEvening,
+@pytest.mark.parametrize("outage", ["restart", "stall"])
+async def test_tapped_code_wins_behind_its_players_slow_presses_after_an_outage(
+    start_evening: StartEvening, outage: str
 ) -> None:
     evening = await start_evening(GROUP, "webhook")
     await wait(evening, 590)
     await evening.do("Member", *["tap wrong"] * 4, "tap code")
     evening.pass_time(40)
-    await evening.bot.miss_updates()
-    await evening.bot.restart()
+    if outage == "restart":  # during a stall, posts hang instead of failing
+        await evening.bot.miss_updates()
+        await evening.bot.restart()
     assert len(evening.bot.pending) > 20
     await crawl(evening, len(evening.bot.pending))
     await evening.bot.finish()
+    assert await evening.read_first_winner() == "Member"
+
+
+async def test_tapped_code_wins_behind_the_presses_of_a_crowd_after_a_restart(
+    start_evening: StartEvening,
+) -> None:
+    evening = await start_evening(GROUP, "webhook")
+    bot = evening.bot
+    await wait(evening, 590)
+    await evening.do("Member", "tap code")
+    code = bot.pending
+    crowd = [bot.telegram.user("Guest") for _ in range(7 * 100)]
+    other = bot.telegram.supergroup("Crowd", *crowd)
+    presses = [await build_press(other, user, "outdated") for user in crowd]
+    evening.pass_time(40)
+    await bot.miss_updates()
+    await bot.restart()
+    for wave in batched(presses, 100, strict=True):
+        await asyncio.gather(*map(bot.post, wave))
+        evening.pass_time(2)
+        await bot.check_status()
+        await bot.run_timers()
+    for update in code:
+        await bot.post(update)
+    await bot.finish()
     assert await evening.read_first_winner() == "Member"
 
 

@@ -23,7 +23,8 @@ from bot.telegram.client.api import Json
 from bot.telegram.client.retries import attempt_call, retry_telegram
 from bot.telegram.inbound.parsing import sanitizer
 from bot.telegram.inbound.receiving.update_mode import UpdateMode
-from bot.telegram.inbound.receiving.webhook_time import CHECK_S, CONNECTIONS, WebhookTime
+from bot.telegram.inbound.receiving.webhook_backlog import CONNECTIONS
+from bot.telegram.inbound.receiving.webhook_time import CHECK_S, WebhookTime
 from bot.telegram.inbound.routing.inbox import Inbox
 from engine.batcher import Batcher
 from engine.retries import warn_once_a_minute

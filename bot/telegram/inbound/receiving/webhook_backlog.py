@@ -1,6 +1,7 @@
-"""Estimates when the updates that piled up behind failed webhook posts have all arrived.
+"""Estimates whether button presses that piled up during a webhook outage are still arriving.
 
-Telegram's count of pending updates can't show this, because on a busy bot it is never zero.
+A press has no date, and Telegram's count of pending updates is never zero on a busy bot. But it
+posts each player's presses one at a time, so a backlog shows as a run of presses without a pause.
 """
 
 import math
@@ -13,44 +14,36 @@ from bot.telegram.client.api import Json
 from engine.service.core.raw_updates import find_sender_id
 from engine.service.core.timing.clock import QueueClock
 
+CONNECTIONS: Final = 100
 TRANSIT_MS: Final = 3_000
 """How long a post may be on its way, including one retry."""
-_MIN_DRAIN_MS: Final = 10_000
-"""How long the presses of many players may wait for a connection."""
 
 
-class Backlog:
-    """Lasts for ``_MIN_DRAIN_MS`` after posts get through freely, and then while presses continue.
-
-    Telegram posts each player's presses one at a time. So a player who has been pressing without a
-    pause since then may still be behind.
-    """
+class PressBacklog:
+    """Follows each player's run of presses. A pause of ``TRANSIT_MS`` ends a run."""
 
     def __init__(self, clock: QueueClock) -> None:
         self._clock = clock
-        self._flowing_ms: int | None = 0
-        """Since when posts get through freely, or None if none has since the last failure."""
-        self._tg_player_ids = TTLCache[int | None, None](math.inf, TRANSIT_MS, clock.now_ms)
+        self._run_starts_ms = TTLCache[int | None, int](math.inf, TRANSIT_MS, clock.now_ms)
+        """When each current run began, by Telegram user ID."""
+        self._crowded_ms = 0
+        """When presses last had to wait for a connection, which interrupts their runs."""
 
-    @property
-    def is_drained(self) -> bool:
-        """Whether everything that was sent before the last failure has probably arrived."""
-        if self._flowing_ms is None or self._tg_player_ids:
-            return False
-        return self._clock.now_ms() >= self._flowing_ms + _MIN_DRAIN_MS
-
-    def record_failure(self) -> None:
-        """Record that a post has failed. The backlog drains from the next one that gets through."""
-        self._flowing_ms = None
-
-    def record_stored(self, updates: Sequence[Json], *, is_congested: bool) -> None:
-        """Record that posts got through. ``is_congested`` means that all connections are busy."""
+    def record_stored(self, updates: Sequence[Json], late_chat_count: int) -> None:
+        """Record that posts got through. Each chat whose messages are late has a connection too."""
         now_ms = self._clock.now_ms()
-        if self._flowing_ms is None or is_congested:
-            self._flowing_ms = now_ms
-        has_just_resumed = now_ms < self._flowing_ms + TRANSIT_MS
+        starts_ms = self._run_starts_ms
         for update in updates:
             if press := update.get("callback_query"):
-                tg_player_id = find_sender_id(press)
-                if has_just_resumed or tg_player_id in self._tg_player_ids:
-                    self._tg_player_ids[tg_player_id] = None
+                tg_user_id = find_sender_id(press)
+                starts_ms[tg_user_id] = starts_ms.get(tg_user_id, now_ms)
+        if len(starts_ms) + late_chat_count >= CONNECTIONS:
+            self._crowded_ms = now_ms
+
+    def may_remain(self, resumed_ms: int) -> bool:
+        """Return whether presses from before posts resumed at ``resumed_ms`` may be pending."""
+        latest_start_ms = max(resumed_ms, self._crowded_ms) + TRANSIT_MS
+        if self._clock.now_ms() < latest_start_ms:
+            return True
+        starts_ms = self._run_starts_ms  # an entry may expire while we iterate
+        return any(starts_ms.get(each, math.inf) < latest_start_ms for each in starts_ms)

@@ -13,7 +13,7 @@ from cachetools import TTLCache
 from telegram import WebhookInfo
 
 from bot.telegram.client.api import Json
-from bot.telegram.inbound.receiving.webhook_backlog import TRANSIT_MS, Backlog
+from bot.telegram.inbound.receiving.webhook_backlog import CONNECTIONS, TRANSIT_MS, PressBacklog
 from bot.telegram.inbound.routing.inbox import Inbox
 from bot.telegram.inbound.routing.lost_presses import NEARLY_FULL
 from bot.telegram.inbound.routing.stream import PRESS_LIFETIME_MS, mark_if_late
@@ -22,7 +22,6 @@ from engine.service.core.queues.update_metadata import UpdateMetadata
 from engine.service.core.raw_updates import find_chat_id
 from engine.service.core.timing.watermark import save_chat_watermark
 
-CONNECTIONS: Final = 100
 CHECK_S: Final = 4
 """The interval for checking the delivery status while nothing is pending. Deadlines wait for it."""
 _MIN_BACKOFF_MS: Final = 2_000
@@ -33,6 +32,8 @@ It discards a press at the first failure after this long, because the retry woul
 """
 _IDLE_SILENCE_MS: Final = CHECK_S * 1_000 + TRANSIT_MS
 """While nothing is pending, a silence this long is only the interval between two checks."""
+_RECONNECT_MS: Final = 10_000
+"""How long Telegram may take to open its connections again after a restart of the bot."""
 _BUSY_SAVE_MS: Final = 1_000
 _IDLE_SAVE_MS: Final = 20_000
 """Even an idle bot saves its time, or the next process would take the quiet for an outage."""
@@ -70,7 +71,7 @@ class WebhookTime:
         self._error_date: datetime | None = None
         self._failed_ms = 0
         """When this process last learned of a failed post, or 0."""
-        self._backlog = Backlog(self._clock)
+        self._presses = PressBacklog(self._clock)
         self._postponed_ms = 0
         self._stored_ms = 0
         self._late_chats = TTLCache[int, None](CONNECTIONS, TRANSIT_MS, self._clock.now_ms)
@@ -120,17 +121,15 @@ class WebhookTime:
     def _record_error(self, info: WebhookInfo) -> None:
         if info.last_error_date not in {None, self._error_date}:
             self._failed_ms = self._clock.now_ms()  # Telegram's clock may differ from ours
-            self._backlog.record_failure()
         self._error_date = info.last_error_date
 
     def _needs_wait(self, silence: _Silence, asked_ms: int) -> bool:
         """Return whether an update that was sent in a silence may still be pending."""
-        if asked_ms < silence.end_ms + TRANSIT_MS:
+        has_failed = self._failed_ms > silence.start_ms
+        if has_failed and self._error_date is not None:  # a restart clears it, and the backoff
             return True
-        if self._failed_ms <= silence.start_ms:
-            return False
-        # Deleting the webhook at startup clears the error and the backoff, so no retry is due.
-        return self._error_date is not None or not self._backlog.is_drained
+        arrived_ms = silence.end_ms + (_RECONNECT_MS if has_failed else TRANSIT_MS)
+        return asked_ms < arrived_ms or self._presses.may_remain(silence.end_ms)
 
     async def _notice_long_silence(self) -> None:
         """Adopt the time of other processes. If they had no contact either, presses may be lost."""
@@ -197,7 +196,7 @@ class WebhookTime:
                         services.redis, services.clock, tg_chat_id, sent_ms
                     )
                     services.background.spawn(saving)
-        self._backlog.record_stored(updates, is_congested=self._is_congested)
+        self._presses.record_stored(updates, len(self._late_chats))
         if not self._is_postponing:
             self._follow_post()
 
