@@ -8,4 +8,4 @@ import pytest
 if not any(distributions(name="codemojex")):
     raise pytest.UsageError("the project is not installed; run `pip install --no-deps -e .`")
 
-gc.disable()  # until tests/conftest.py has seen all modules imported and all tests collected
+gc.set_threshold(50_000)  # before tests/conftest.py imports the application
