@@ -11,7 +11,6 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from types import FrameType
 from typing import IO, Final
 
 from rich.console import Console
@@ -26,19 +25,11 @@ _SUFFIX: Final = ".partial"
 @contextmanager
 def clean_up_on_sigterm() -> Iterator[None]:
     """Let SIGTERM interrupt the block as Ctrl-C does."""
-    handler = signal.signal(signal.SIGTERM, _interrupt)
+    handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         yield
     finally:
         signal.signal(signal.SIGTERM, handler)
-
-
-def _interrupt(number: int, frame: FrameType | None) -> None:
-    """Call the SIGINT handler. That of asyncio cancels the main task instead of failing any one."""
-    handler = signal.getsignal(signal.SIGINT)
-    if not callable(handler):  # a shell lets background jobs ignore SIGINT
-        handler = signal.default_int_handler
-    handler(number, frame)
 
 
 @contextmanager
