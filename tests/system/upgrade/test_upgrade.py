@@ -1,4 +1,4 @@
-"""This version can process work queued by the previous release. See ``record.py``."""
+"""This version can process work queued by earlier releases. See ``record.py``."""
 
 import json
 from collections.abc import AsyncIterator, Sequence
@@ -7,6 +7,7 @@ from typing import Any, Final
 import pytest
 import sqlalchemy as sa
 from alembic import command
+from packaging.version import Version
 from pydantic import SecretStr
 
 from bot.composition.services import open_services
@@ -52,14 +53,19 @@ from tests.system.upgrade.record import (
     leave_messages_and_a_paused_guess,
 )
 
-_SAMPLES: Final = json.loads(SAMPLES.read_text())
+*_OLDER, _NEWEST = sorted((file.stem for file in SAMPLES.iterdir()), key=Version)
 on_sqlite: Final = pytest.mark.parametrize("database_url", ["sqlite"], indirect=True)
 
 
-def _restore_rows(sql: sa.Connection, changes: Sequence[str]) -> None:
-    command.upgrade(_config(sql), _SAMPLES["revision"])
+@pytest.fixture(params=[*(pytest.param(it, marks=pytest.mark.slow) for it in _OLDER), _NEWEST])
+def samples(request: pytest.FixtureRequest) -> dict[str, Any]:
+    return json.loads((SAMPLES / f"{request.param}.json").read_text())
+
+
+def _restore_rows(sql: sa.Connection, samples: dict[str, Any], changes: Sequence[str]) -> None:
+    command.upgrade(_config(sql), samples["revision"])
     metadata = sa.MetaData()
-    for name, rows in _SAMPLES["rows"].items():
+    for name, rows in samples["rows"].items():
         if rows:
             sql.execute(sa.Table(name, metadata, autoload_with=sql).insert(), rows)
     for statement in changes:
@@ -74,21 +80,23 @@ def changes() -> list[str]:
 
 @pytest.fixture
 async def upgraded(
-    redis: Any, redis_url: str, database_url: str, changes: list[str]
+    redis: Any, redis_url: str, database_url: str, samples: dict[str, Any], changes: list[str]
 ) -> AsyncIterator[Services]:
     database = Database(database_url)
     async with open_transaction(database) as old:
-        await old.run_sync(_restore_rows, changes)
+        await old.run_sync(_restore_rows, samples, changes)
     await database.close()
-    for words in _SAMPLES["redis"]:
+    for words in samples["redis"]:
         await redis.execute_command(*words)
     settings = load_settings()
     async with open_services(settings, redis_url, database_url, is_migrating=True) as services:
         yield services
 
 
-async def test_unsent_messages_from_previous_release_are_readable(upgraded: Services) -> None:
-    rows = _SAMPLES["rows"]["outbox_messages"]
+async def test_unsent_messages_from_previous_release_are_readable(
+    upgraded: Services, samples: dict[str, Any]
+) -> None:
+    rows = samples["rows"]["outbox_messages"]
     written = {row["id"]: json.loads(row["body"])["kind"] for row in rows}
     assert {message.id: message.content.kind for message in await unsent(upgraded)} == written
     assert await upgraded.messages.count_jobs() == len(written)
@@ -108,16 +116,16 @@ async def test_rules_reply_queued_with_a_commitment_is_readable(room: Room) -> N
 
 
 async def test_queued_work_drafts_and_pauses_survive_upgrade(
-    upgraded: Services, telegram: FakeTelegram
+    upgraded: Services, samples: dict[str, Any], telegram: FakeTelegram
 ) -> None:
-    room = Room(upgraded, _SAMPLES["comments"]["tg_chat_id"])
+    room = Room(upgraded, samples["comments"]["tg_chat_id"])
     async with open_inbox(upgraded, telegram) as inbox:
         await handle_all(upgraded, inbox)
     assert await score_all(upgraded) == 2
     assert (await room.messages(Profile))[-1].name == "Mira"
     reveal = (await room.messages(RoundOver))[-1]
     assert (reveal.winner, reveal.guesses) == ("Mira", 2)
-    assert reveal.channel_post_id == _SAMPLES["comments"]["post_id"]
+    assert reveal.channel_post_id == samples["comments"]["post_id"]
 
     paused = Room(upgraded, PAUSED_TG_CHAT_ID)
     assert (await paused.round()).guess_count == 0
@@ -130,6 +138,7 @@ _NIGHT: Final = "UPDATE rounds SET is_game_night = true, minutes = 60 WHERE dead
 _STOPPED: Final = "UPDATE rounds SET stopper_id = winner_id"
 
 
+@pytest.mark.parametrize("samples", ["0.24.0"], indirect=True)
 @pytest.mark.parametrize("changes", [[_NIGHT, _STOPPED]])
 async def test_upgrade_continues_a_game_night_and_starts_no_reminder(upgraded: Services) -> None:
     async with upgraded.database.reading() as sql:
