@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 from playwright.async_api import Browser, BrowserContext, Page, async_playwright, expect
 
-from testbed.servers.tools import provide_chromium, require
+from testbed.servers.tools import Missing, provide_chromium, provide_fonts, require
 from testbed.waiting import TIMEOUT_S
 
 PHONE: Final[dict[str, Any]] = {"viewport": {"width": 390, "height": 844}, "has_touch": True}
@@ -19,10 +19,13 @@ _ARGUMENTS: Final = ["--disable-gpu", "--disable-software-rasterizer"]
 @asynccontextmanager
 async def open_browser() -> AsyncIterator[Browser]:
     chromium = require(provide_chromium())
+    environment = dict(chromium.environment)
+    if not isinstance(fonts := provide_fonts(), Missing):
+        environment["FONTCONFIG_FILE"] = str(fonts)
     expect.set_options(timeout=TIMEOUT_S * 1_000)
     async with AsyncExitStack() as stack:
         # Playwright's driver needs the variables too, and passes them on to the browser.
-        with patch.dict(os.environ, chromium.environment):
+        with patch.dict(os.environ, environment):
             playwright = await stack.enter_async_context(async_playwright())
         browser = await playwright.chromium.launch(executable_path=chromium.path, args=_ARGUMENTS)
         try:

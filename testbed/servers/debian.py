@@ -14,11 +14,13 @@ from bot.runtime.valkey.programs import InstallError, run_installer
 CHROMIUM_PACKAGES: Final = (
     "chromium-headless-shell",
     "chromium-common",
+    "libatomic1",  # for Playwright's Node.js
+)
+FONT_PACKAGES: Final = (
     "fonts-dejavu-core",
     "fonts-noto-color-emoji",
     "fonts-noto-ui-core",  # the Arabic font on Android
     "fonts-roboto-unhinted",  # the font of Telegram Web and Android
-    "libatomic1",  # for Playwright's Node.js
 )
 HOSTING_PACKAGES: Final = ("caddy", "microsocks", "nginx", "pgbouncer")
 _WITH_DEPENDENCIES: Final = ("install", "--download-only", "--reinstall", "--no-install-recommends")
@@ -33,18 +35,16 @@ _FONTS: Final = """<fontconfig>
 
 
 def unpack_chromium(folder: Path) -> None:
-    """Unpack Chromium with fonts, and with the libraries that this machine lacks."""
+    """Unpack Chromium with the libraries that this machine lacks."""
     with _unpack_downloads(folder) as cache:
         _run_apt(cache, *_WITH_DEPENDENCIES, *CHROMIUM_PACKAGES)
+
+
+def unpack_fonts(folder: Path) -> None:
+    """Unpack the fonts for browser tests, and write a ``fonts.conf`` that hides all others."""
+    with _unpack_downloads(folder) as cache:
+        _run_apt(cache, "download", *FONT_PACKAGES)
     (folder / "fonts.conf").write_text(_FONTS.format(folder=escape(str(folder))))
-
-
-def make_chromium_environment(folder: Path) -> dict[str, str]:
-    """Return the variables that point Chromium to the unpacked libraries and fonts."""
-    return {
-        "LD_LIBRARY_PATH": make_library_path(folder),
-        "FONTCONFIG_FILE": str(folder / "fonts.conf"),
-    }
 
 
 def make_library_path(folder: Path) -> str:
