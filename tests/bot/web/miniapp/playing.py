@@ -47,12 +47,14 @@ async def secret_emoji(room: Room) -> list[str]:
 async def post_buttons(room: Room, buttons: Sequence[int], account: Account = BEN) -> None:
     """Type a guess in the chat, given as button indexes, and wait until it is scored.
 
-    Players take turns, so another player's next guess could otherwise be scored first.
+    This waits for all guesses of the room. Players take turns, so a later guess could otherwise be
+    scored first, and an earlier one could be mistaken for this one.
     """
     round_ = await room.round()
 
     async def is_scored() -> bool:
-        return (await room.round()).guess_count > round_.guess_count
+        depth = await room.services.guesses.of(round_.room_id).inspector.depth(round_.room_id)
+        return depth.total == 0
 
     emoji_ids = [round_.keyboard[button] for button in buttons]
     await room.post("".join(round_.theme.emoji_of(emoji_ids)), account)
