@@ -19,10 +19,9 @@ from typing import Final, NoReturn
 
 import pytest
 
-from bot.backup.scratch import create_whole
+from bot.backup.scratch import clean_up_on_sigterm, create_whole
 from bot.errors import ProgramError
 from testbed.room import Room
-from testbed.waiting import wait_until
 from tests.bot.cli.program import run
 from tests.bot.running import HOME, open_home
 from tests.system.upgrade.record_backup import BACKUPS
@@ -34,11 +33,25 @@ INSERT INTO commands SELECT hex(randomblob(16)), n FROM numbers
 """  # noqa: S608 - a constant
 DATABASE: Final = HOME / "codemojex.sqlite"
 WITHOUT_ZSTANDARD: Final = "import sys; sys.modules['_zstd'] = None; import bot.cli.__main__"
+SIGNAL_ITSELF: Final = """
+import glob, os, sys
+from bot.cli.main import main
+pattern, numbers = sys.argv.pop(1), [int(sys.argv.pop(1))]
+
+def signal_once_the_file_exists(event, _arguments):
+    if event in {"open", "socket.connect", "sqlite3.connect"} and numbers:
+        if glob.glob(pattern, include_hidden=True):
+            os.kill(os.getpid(), numbers.pop())
+
+sys.addaudithook(signal_once_the_file_exists)
+main()
+"""
+"""A signal from another process could come too late, after the command has finished."""
 
 
 @pytest.fixture
 async def large_game(tmp_path: Path) -> AsyncIterator[Path]:
-    """The directory of running servers, whose backup takes long enough to be interrupted."""
+    """The directory of running servers, whose backup takes several megabytes."""
     async with open_home(tmp_path / HOME) as services:
         await Room(services).post("/newgame")
         with closing(sqlite3.connect(tmp_path / DATABASE)) as sqlite, sqlite:
@@ -54,7 +67,7 @@ async def target(program_server: Popen[str], large_game: Path) -> Path:
     return large_game / "new"
 
 
-async def start(folder: Path, *arguments: str, max_file_blocks: int | str = "unlimited") -> Process:
+async def start(folder: Path, *arguments: str, max_file_blocks: int) -> Process:
     """Start a command. A limit on the size of files makes writes fail as a full disk does."""
     command = [sys.executable, "-m", "bot.cli", *arguments]
     script = f'ulimit -f {max_file_blocks} && exec "$@"'
@@ -63,11 +76,14 @@ async def start(folder: Path, *arguments: str, max_file_blocks: int | str = "unl
     )
 
 
-async def interrupt(process: Process, folder: Path, pattern: str, number: signal.Signals) -> None:
-    await wait_until(lambda: any(folder.glob(pattern)), f"{pattern} exists", 30_000, poll_ms=2)
-    process.send_signal(number)
+async def interrupt(folder: Path, command: str, pattern: str, number: signal.Signals) -> None:
+    """Run a command on ``game.zip``, and send it a signal once a file matches ``pattern``."""
+    arguments = "-c", SIGNAL_ITSELF, pattern, str(number), command, "game.zip"
+    process = await asyncio.create_subprocess_exec(
+        sys.executable, *arguments, cwd=folder, stdout=DEVNULL, stderr=PIPE
+    )
     _, error = await process.communicate()
-    assert process.returncode != 0
+    assert process.returncode == (-number if number is signal.SIGKILL else 130)
     assert b"Traceback" not in error
 
 
@@ -88,7 +104,7 @@ async def check_restore(program_server: Popen[str], target: Path) -> None:
 async def test_killed_backup_leaves_no_file_once_the_next_one_has_run(
     program_server: Popen[str], tmp_path: Path, number: signal.Signals
 ) -> None:
-    await interrupt(await start(tmp_path, "backup", "game.zip"), tmp_path, "*.partial", number)
+    await interrupt(tmp_path, "backup", "*.partial", number)
     assert not (tmp_path / "game.zip").exists()
     assert len(list_leftovers(tmp_path)) == (number is signal.SIGKILL)
     assert (await run(program_server, tmp_path, {}, "backup", "game.zip")).error == ""
@@ -101,8 +117,23 @@ async def test_killed_backup_leaves_no_file_once_the_next_one_has_run(
 async def test_killed_restore_is_finished_by_the_next_one(
     program_server: Popen[str], target: Path, file: str, number: signal.Signals
 ) -> None:
-    await interrupt(await start(target, "restore", "game.zip"), target, str(file), number)
+    await interrupt(target, "restore", str(file), number)
     await check_restore(program_server, target)
+
+
+def test_sigterm_stops_the_event_loop_without_failing_the_running_task() -> None:
+    finished = []
+
+    async def helper() -> None:
+        signal.raise_signal(signal.SIGTERM)
+        finished.append(True)
+
+    async def main() -> None:
+        await asyncio.gather(helper(), asyncio.Event().wait())
+
+    with pytest.raises(KeyboardInterrupt), clean_up_on_sigterm():
+        asyncio.run(main())
+    assert finished
 
 
 @pytest.mark.slow
