@@ -1,4 +1,4 @@
-"""Times ``backup`` and ``restore`` on large databases, while groups keep playing.
+"""Times ``backup`` and ``restore`` on large databases, and startup with a long deletion log.
 
 To choose the number of guesses, run ``python -m benchmarks.backup GUESSES``.
 """
@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from itertools import cycle
 from pathlib import Path
+from statistics import median
 from typing import Final
 
 import asyncpg
@@ -22,6 +23,9 @@ from benchmarks.latency import compute_percentile, select_since, wait_for_replie
 from benchmarks.players import Group
 from benchmarks.processes import PROCESSES, open_installation, read_resident_bytes
 from bot.errors import ProgramError
+from bot.runtime.deletions import find_log
+from bot.settings import load_settings
+from engine.ids import CHAT, PLAYER, from_name
 from engine.store.database import Database
 from engine.store.urls import build_sqlite_url
 from testbed.fake_telegram import FakeTelegram
@@ -30,6 +34,7 @@ from testbed.servers.tools import provide_postgres
 
 _GUESSES_PER_S: Final = 10
 _GROUP_COUNT: Final = 100
+_DELETION_COUNT: Final = 100_000
 _FILL: Final = """
 SET session_replication_role = replica;  -- skips the foreign key checks
 CREATE FUNCTION pg_temp.id(kind text, n bigint) RETURNS text RETURN kind || lpad(n::text, 11, '0');
@@ -70,7 +75,7 @@ def measure(*, is_quick: bool, guess_count: int = 1_000_000) -> Iterator[Figure]
     async def collect() -> list[Figure]:
         await fill(installation, 1_000 if is_quick else guess_count)
         async with FakeTelegram(is_unlimited=True) as telegram:
-            figures = time_commands(installation, telegram, idle_s=1 if is_quick else 15)
+            figures = time_commands(installation, telegram, is_quick=is_quick)
             return [each async for each in figures]
 
     with open_installation() as installation:
@@ -87,8 +92,9 @@ async def fill(installation: Installation, guess_count: int) -> None:
 
 
 async def time_commands(
-    installation: Installation, telegram: FakeTelegram, *, idle_s: int
+    installation: Installation, telegram: FakeTelegram, *, is_quick: bool
 ) -> AsyncIterator[Figure]:
+    idle_s = 1 if is_quick else 15
     home, postgres, redis_url = installation.home, installation.postgres, installation.valkey.url
     source = {"REDIS_URL": redis_url, "DATABASE_URL": installation.database_url}
     sqlite = {"REDIS_URL": f"{redis_url}?db=1", "DATABASE_URL": build_sqlite_url(home / "game.db")}
@@ -109,10 +115,37 @@ async def time_commands(
     ):
         for figure in await _run(name, command, home, urls):
             yield figure
+    for database, urls in (("PostgreSQL", source), ("SQLite", sqlite)):
+        installation.set_environment(telegram.url, telegram.token, **urls)
+        delay_s = await _time_deletion_log(installation, repeats=1 if is_quick else 5)
+        yield Figure(
+            f"{_DELETION_COUNT:,} logged deletions: startup delay, {database}", delay_s, "s"
+        )
     backups = {"backup of SQLite": _build_command("backup", "sqlite.zip")}
     async with _run_bot(installation, telegram, PROCESSES["SQLite"], sqlite) as groups:
         async for figure in _time_backups(groups, backups, home, sqlite, idle_s):
             yield figure
+
+
+async def _time_deletion_log(installation: Installation, repeats: int) -> float:
+    """Return the median of how much longer a worker takes to start with the log, in seconds."""
+    log = find_log(load_settings(installation.home / ".data").for_up())
+    log.parent.mkdir(exist_ok=True)
+    lines = [from_name(kind, str(n)) for n in range(_DELETION_COUNT) for kind in (PLAYER, CHAT)]
+
+    async def time_startup(text: str) -> float:
+        log.write_text(text)
+        began_s = time.monotonic()
+        await installation.start("worker", timeout_s=600)
+        startup_s = time.monotonic() - began_s
+        installation.kill("worker")
+        return startup_s
+
+    delays_s = []
+    for _ in range(repeats):
+        with_log_s = await time_startup("\n".join(lines))
+        delays_s.append(with_log_s - await time_startup(""))
+    return median(delays_s)
 
 
 @asynccontextmanager

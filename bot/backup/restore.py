@@ -12,11 +12,12 @@ from typing import Final, NoReturn
 
 import typer
 
-from bot.backup import deletions, load, redis_dump
+from bot.backup import load, redis_dump
 from bot.backup.reader import Backup
+from bot.backup.scratch import make_scratch_folder
 from bot.composition.services import open_services
 from bot.errors import ExitCode, ProgramError
-from bot.runtime import old_taps
+from bot.runtime import deletions, old_taps
 from bot.runtime.database import connect_database, database_url
 from bot.runtime.durability import check_persistence, check_replicas
 from bot.runtime.redis_server import has_redis, open_redis, redis_server
@@ -25,6 +26,7 @@ from engine import redis_keys
 from engine.game.operations import Operator
 from engine.lanes import RedisClient, write_even_if_full
 from engine.service.core import outbox
+from engine.service.core.deletion_log import DeletedRows
 from engine.service.operators.actions import audit_queues
 from engine.service.operators.revocations import revoke_all_links
 from engine.service.play.game_nights import forget_past_nights
@@ -47,13 +49,16 @@ def restore(settings: Settings, backup: Backup, operator: Operator) -> None:
     Raises:
         ProgramError: If a server is unusable or has other game data, or if the backup is invalid.
     """
-    deleted_ids = deletions.read_log(settings)
+    log = deletions.find_log(settings)
+    deleted = deletions.read_log(log)
     asyncio.run(check_persistence(settings))
     if asyncio.run(_check_target(settings, backup)):
-        typer.echo("A previous restore has already copied and verified all data.")
+        with make_scratch_folder(settings):  # deletes the files that the previous restore left
+            typer.echo("A previous restore has already copied and verified all data.")
     else:
         asyncio.run(_copy(settings, backup, backup.check_keys()))
-    asyncio.run(_finish(settings, backup, operator, deleted_ids))
+    asyncio.run(_finish(settings, backup, operator, deleted))
+    deletions.warn_if_empty(log, deleted)
 
 
 async def describe(backup: Backup, keys: redis_dump.Contents) -> str:
@@ -152,7 +157,7 @@ async def _replace_keys(settings: Settings, backup: Backup, keys: redis_dump.Con
 
 
 async def _finish(
-    settings: Settings, backup: Backup, operator: Operator, deleted_ids: list[str]
+    settings: Settings, backup: Backup, operator: Operator, deleted: DeletedRows
 ) -> None:
     """Make the queues match their jobs and the database, and remove the marker. Idempotent.
 
@@ -163,9 +168,10 @@ async def _finish(
         partitions = int(await redis.get(redis_keys.PARTITION_COUNT) or 1)
         saved = settings.model_copy(update={"partitions": partitions})
         async with open_services(saved, redis_url, database_url(saved)) as services:
+            typer.echo(f"Database: {services.database.name}. Redis: {settings.redis_name}.")
             await audit_queues(services, repair=True)
             await old_taps.move_to_journal(redis, saved)
-            await deletions.repeat(services, deleted_ids)
+            await deletions.repeat(services, deleted)
             if backup.manifest.was_running:
                 count = await end_open_rounds(services)
                 await forget_past_nights(services)

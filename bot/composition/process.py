@@ -14,7 +14,7 @@ from telegram import Bot
 
 from bot.composition.components import Components
 from bot.composition.services import open_services
-from bot.runtime import installation, lifecycle
+from bot.runtime import deletions, installation, lifecycle
 from bot.runtime.database import database_url
 from bot.runtime.durability import check_replicas
 from bot.settings import Settings
@@ -36,7 +36,8 @@ async def serve_telegram(
 ) -> None:
     """Run the bot role, the worker role or both until ``stop`` is set.
 
-    A process with both roles (``codemojex up``) also migrates the database at startup.
+    A process with both roles (``codemojex up``) also migrates the database at startup. Every
+    process repeats the deletions in ``deletion_log`` before it serves anybody.
     """
     async with (
         _open_services(
@@ -53,6 +54,8 @@ async def serve_telegram(
         if not await initialize_bot(telegram, stop):
             return
         update_mode = await _claim_account(settings, services, telegram, stop, is_bot=is_bot)
+        if deletion_log is not None:
+            await deletions.repeat(services, deletions.read_log(deletion_log))
         if is_worker:
             components.add_worker()
         if is_bot:

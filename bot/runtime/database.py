@@ -52,14 +52,6 @@ def find_sqlite_file(settings: Settings) -> Path | None:
     return settings.data_dir.absolute() / SQLITE_FILE
 
 
-def find_deletion_log(settings: Settings) -> Path:
-    """Return the deletion log, given ``Settings.for_up()``.
-
-    It lies beside that data directory, which the operator moves aside for a restore.
-    """
-    return settings.data_dir.absolute().with_name("deleted-players")
-
-
 @asynccontextmanager
 async def connect_database(url: str, pool_size: int = 1) -> AsyncIterator[Database]:
     """Connect to a database without checking its schema or writing to it.

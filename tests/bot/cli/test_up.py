@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shutil
 import sys
 from asyncio.subprocess import Process
 from collections.abc import AsyncIterator
@@ -12,6 +13,7 @@ from subprocess import Popen
 import pytest
 
 from bot.runtime.valkey.embedded import find_running_valkey
+from engine.game.model import NO_NAME
 from testbed.fake_telegram import FakeTelegram
 from testbed.rounds import list_keys
 from testbed.waiting import wait_until
@@ -80,6 +82,49 @@ async def test_deletion_is_logged_beside_the_data(telegram: FakeTelegram, tmp_pa
         await chat.press(chat.owner, await chat.wait_for("Shall I delete"), "Delete my data")
         await wait_until(log.exists, "the deletion is logged")
     assert list_readable_by_others(tmp_path / ".data") == []
+
+
+async def test_start_on_older_data_repeats_the_logged_deletion(
+    telegram: FakeTelegram, tmp_path: Path
+) -> None:
+    vera = telegram.user("Veronika")
+    group = telegram.supergroup("Friends", telegram.user("Ben"), vera)
+    async with run_up(telegram, tmp_path):
+        await group.send(group.owner, "/newgame easy")
+        key, *_ = list_keys(await group.wait_for("Round 1"))
+        await group.send(vera, key * 4)
+        await group.wait_for("Veronika")
+    shutil.copytree(tmp_path / HOME, tmp_path / "older")
+    async with run_up(telegram, tmp_path):
+        await group.send(vera, "/deleteme")
+        press = await group.press(vera, await group.wait_for("Shall I delete"), "Delete my data")
+        await press.answer
+    shutil.rmtree(tmp_path / HOME)
+    (tmp_path / "older").rename(tmp_path / HOME)
+    async with run_up(telegram, tmp_path):
+        await group.send(group.owner, "/guesses")
+        listed = await group.wait_for("1 guess")
+        assert NO_NAME in listed.text
+        assert "Veronika" not in listed.text
+
+
+async def test_restore_in_another_directory_is_refused(
+    program_server: Popen[str], telegram: FakeTelegram, tmp_path: Path
+) -> None:
+    folder = tmp_path / "codemojex"
+    folder.mkdir()
+    chat = telegram.private(telegram.user("Ana"))
+    async with run_up(telegram, folder):
+        await chat.send(chat.owner, "/rules")
+        await chat.wait_for("The rules")
+    await run(program_server, folder, {}, "backup", "../game.zip")
+    (folder / HOME).rename(folder / ".data/damaged")
+    done = await run(program_server, tmp_path, {}, "restore", "game.zip")
+    assert done.code == 2
+    assert f"CODEMOJEX_DATA_DIR={folder}/.data." in done.error
+    assert not (tmp_path / ".data").exists()
+    assert (await run(program_server, tmp_path, {}, "restore", "--check", "game.zip")).code == 0
+    assert (await run(program_server, folder, {}, "restore", "../game.zip")).code == 0
 
 
 async def test_killed_process_resumes_without_lost_or_duplicate_guesses(

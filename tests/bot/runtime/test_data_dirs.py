@@ -12,7 +12,7 @@ import pytest
 from pydantic import SecretStr
 
 from bot.errors import ProgramError
-from bot.runtime.data_dirs import claim_data_dir
+from bot.runtime.data_dirs import claim_data_dir, reject_stray_restore, remember_restore
 from bot.runtime.database import SQLITE_FILE
 from bot.settings import load_settings
 
@@ -112,6 +112,29 @@ async def test_damaged_first_game_does_not_stop_its_copy(
     (tmp_path / "first/telegram" / SQLITE_FILE).write_text("damaged" * 1_000)
     await start("second", is_chosen=is_chosen)
     assert (tmp_path / "second/telegram" / SQLITE_FILE).exists()
+
+
+async def test_restore_elsewhere_is_refused_only_while_the_game_is_moved_aside(
+    start: Start, tmp_path: Path
+) -> None:
+    first, second = (load_settings(tmp_path / name).for_up() for name in ("first", "second"))
+    await start("first")
+    reject_stray_restore(second)
+    first.data_dir.rename(tmp_path / "first/aside")
+    with names(tmp_path / "first"):
+        reject_stray_restore(second)
+    reject_stray_restore(first)
+    reject_stray_restore(second.model_copy(update={"telegram_token": SecretStr("7:other")}))
+
+
+async def test_empty_directory_is_refused_after_a_restore_elsewhere(
+    start: Start, tmp_path: Path
+) -> None:
+    await start("first")
+    (tmp_path / "first").rename(tmp_path / "second")
+    await remember_restore(load_settings(tmp_path / "second").for_up())
+    with names(tmp_path / "second"):
+        await start("first")
 
 
 async def test_bot_starts_if_the_state_directory_cannot_be_created(

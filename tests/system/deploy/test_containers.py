@@ -14,9 +14,10 @@ from dotenv import dotenv_values
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
+from bot.runtime.deletions import find_log
 from bot.runtime.valkey import EmbeddedValkey
 from bot.runtime.valkey.embedded import VALKEY
-from bot.settings import Settings
+from bot.settings import Settings, load_settings
 from bot.settings.model import PREFIX
 from bot.web.server import serve
 
@@ -67,6 +68,15 @@ async def test_health_check_fails_if_either_probe_fails(failing_path: str | None
         program = SERVICES["bot"]["healthcheck"]["test"][-1].replace("8080", str(port))
         check = await asyncio.create_subprocess_exec(sys.executable, "-c", program)
         assert await check.wait() == (1 if failing_path else 0)
+
+
+def test_deletion_log_is_on_a_volume_that_the_image_prepares_and_a_restore_keeps() -> None:
+    for name in ("bot", "worker"):
+        folder = SERVICES[name]["environment"]["CODEMOJEX_DATA_DIR"]
+        assert f"deletions:{folder}" in SERVICES[name]["volumes"]
+        log = find_log(load_settings(Path(folder)).for_up())
+        assert f"/dev/null {log}\n" in (ROOT / "deploy/Dockerfile").read_text()
+    assert "codemojex_deletions" not in (ROOT / "docs/backups.md").read_text()
 
 
 def test_only_https_profile_exposes_public_ports() -> None:
