@@ -50,15 +50,12 @@ SELECT id, 'CHT00000000001', week, 1, 1 + random() * 100
 FROM players, unnest(ARRAY[0, {week} - 1, {week}]) week;
 ANALYZE
 """
-_OPEN_NIGHT: Final = (
+_LENGTHEN_NIGHT: Final = (
+    "UPDATE nights SET starts_ms = 0 WHERE room_id = :room",
     (
-        "UPDATE rounds SET night_id = id, night_ms = 3600000, is_game_night = true "
-        "WHERE room_id = :room AND ended_ms IS NULL"
+        "UPDATE rounds SET night_id = (SELECT id FROM nights WHERE room_id = :room) "
+        "WHERE room_id = :room AND night_id = 'GAM00000000000'"
     ),
-    "UPDATE rooms SET board_round_id = NULL WHERE id = :room",
-)
-_JOIN_LONG_NIGHT: Final = (
-    "UPDATE rounds SET night_id = 'GAM00000000000' WHERE room_id = :room AND ended_ms IS NULL"
 )
 _QUERIES: Final = (
     *("/board", "/guesses", "/me", "/top", "/today", "/rules", "/seal", "/privacy", "/help"),
@@ -174,19 +171,18 @@ class _Timer:
             await self._time(command, _ask(private, command))
 
     async def _time_night(self) -> None:
-        """Make a round the first of a night, because the schedule would wait for a full hour."""
+        """Time a night that has had 30 rounds already."""
         group = self._group
-        await _ask(group, "/newgame classic")
+        await self._time("night: /gamenight", _ask(group, "/gamenight"))
         await asyncio.sleep(_SETTLE_S)
         database = Database(self.settings["DATABASE_URL"])
         round_ = await read_known_round(database, group)
-        await _change_room(database, *_OPEN_NIGHT)
-        await self._time("night: announcement", _ask(group, "/board"))
-        await _change_room(database, _JOIN_LONG_NIGHT)
+        await _change_room(database, *_LENGTHEN_NIGHT)
         await database.close()
         await self._time("night: win", _ask(group, "".join(round_.theme.emoji_of(round_.secret))))
         await self._time("night: next round", _ask(group, "/newgame"))
         await self._time("night: /endgame", _ask(group, "/endgame"))
+        await self._time("night: second /endgame", _ask(group, "/endgame"))
         assert "Game night is over" in group.sent[-1].text, group.sent[-1].text
 
     async def _time_miniapp(self) -> None:

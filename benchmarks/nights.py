@@ -21,8 +21,9 @@ from engine.game.days import HOUR_MS, load_zone
 from engine.game.model import Account, ChatLocation
 from engine.game.nights import EVERY_DAY, NightTime
 from engine.ids import NODES, IdMinter
-from engine.store import game_nights, players, rooms, tables
+from engine.store import players, rooms, tables
 from engine.store.database import Database
+from engine.store.nights import schedules
 from testbed.fake_telegram import Chat
 from testbed.rounds import find_round_id, live_boards
 from testbed.waiting import wait_until
@@ -97,7 +98,7 @@ async def _add_events(database: Database, groups: Sequence[Chat], lone: Sequence
         for chat in groups:
             room = await rooms.lock_at(sql, ChatLocation(chat.id), mint)
             await rooms.update_chat(sql, room.chat_id, default_size="normal")
-            await game_nights.save(sql, room, NightTime(EVERY_DAY, 0), due_ms)
+            await schedules.save(sql, room, NightTime(EVERY_DAY, 0), due_ms)
         for chat in lone:
             await rooms.lock_at(sql, ChatLocation(chat.id, is_private=True), mint)
             await players.save(sql, Account(chat.id, "Lone"), mint)

@@ -29,7 +29,7 @@ from engine.service.core import outbox
 from engine.service.core.deletion_log import DeletedRows
 from engine.service.operators.actions import audit_queues
 from engine.service.operators.revocations import revoke_all_links
-from engine.service.play.game_nights import forget_past_nights
+from engine.service.play.nights.starting import forget_past_nights
 from engine.service.workers.maintenance import Maintenance
 from engine.service.workers.restored_rounds import end_open_rounds
 from engine.store import totals

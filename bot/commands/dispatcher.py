@@ -57,7 +57,7 @@ class CommandDispatcher:
 
         We assume so only in a group or topic that has no open round and isn't paused. Even there,
         we accept an admin's /pause if it has any text, if any topic has had a round recently, or if
-        the group has a game night. We accept their /resume if another topic is paused.
+        a game night is on or near. We accept their /resume if another topic is paused.
 
         Raises:
             RejectedError: If an admin must be told why the command is ignored.

@@ -15,6 +15,7 @@ from bot.texts.durations import read_minutes
 from engine.game import days, messages
 from engine.game.messages import Message, Reason, RejectedError
 from engine.game.model import Account
+from engine.game.nights import NIGHT_MS
 from engine.game.rules import SIZES, Size
 from engine.game.settings import Choice, MenuPage, Setting
 from engine.game.themes import THEMES, Theme
@@ -28,6 +29,7 @@ from engine.service.core.context import Services
 from engine.service.core.requests import Outcome, Request, reply
 from engine.service.daily import groups, rounds
 from engine.service.play import views
+from engine.service.play.nights.starting import start_now
 from engine.service.play.rejections import explain_rejection
 from engine.service.play.rounds import end_open_round, open_round
 from engine.service.play.seals import read_seals
@@ -253,6 +255,13 @@ async def _endgame(services: Services, request: Request, call: Invocation) -> Ou
     return await end_open_round(services, request, call.ask_if_admin)
 
 
+async def _gamenight(services: Services, request: Request, call: Invocation) -> Outcome:
+    minutes = read_minutes(call.arguments) if call.words else NIGHT_MS // 60_000
+    if minutes is None:
+        raise RejectedError(Reason.BAD_NIGHT)
+    return await start_now(services, request, minutes)
+
+
 async def _deleteme(services: Services, request: Request, call: Invocation) -> Outcome:
     """Ask for confirmation, or delete the player's data if they have confirmed.
 
@@ -377,6 +386,14 @@ COMMANDS: Final[tuple[Command | Query, ...]] = (
         explain_if_ignored=pause.explain_idle_pause,
     ),
     _AdminCommand("resume", _resume, button=Button.RUNS, is_ours_if=_is_our_resume),
+    _AdminCommand(
+        "gamenight",
+        _gamenight,
+        syntax=_keep_duration,
+        button=Button.RUNS,
+        changes_round=True,
+        moves_game=True,
+    ),
     _AdminCommand("ignore", _ignore, reads_reply=True, names_member=True),
     Command("daily", _today, menu=Menu.HIDDEN),
     Command(

@@ -1,4 +1,4 @@
-"""Renders game nights: the announcement, tonight's table, the winner and the next night."""
+"""Renders game nights: the call, tonight's table, the winner and the next night."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -7,7 +7,7 @@ from bot.texts import tables
 from bot.texts.names import name_html
 from bot.texts.settings_menu import render_night_time
 from bot.texts.translator import Translator, render_relative_time, render_time_of_day
-from engine.game.messages import Evening, NightChosen, NightNews, NightOver, NightWithoutTopic
+from engine.game.messages import NextNight, NightChosen, NightView, NightWithoutTopic, RoundOver
 from engine.game.model import Account
 from engine.game.nights import BREAK_MS, NightTime
 
@@ -15,12 +15,14 @@ _NAME_PX: Final = 110
 """The width of the name in a row of the table, on a 360 px phone screen."""
 
 
-def render_call(translator: Translator, players: Sequence[Account], *, is_playing: bool) -> str:
-    """Render the announcement, with a mention for each player.
-
-    It stands alone if a round ``is_playing`` already, and otherwise below the first board.
-    """
-    lines = [translator.text("night_call_playing" if is_playing else "night_call")]
+def render_call(
+    translator: Translator, tonight: NightView, players: Sequence[Account], *, is_playing: bool
+) -> str:
+    """Render the call, with a mention for each player. ``is_playing`` means a round was running."""
+    ends = render_time_of_day(tonight.ends_ms, tonight.time_zone)
+    lines = [translator.text("night_call", time=ends)]
+    if is_playing:
+        lines.append(translator.text("night_call_playing"))
     if players:
         names = translator.render_list(map(_mention, players))
         lines.append(translator.text("night_mentions", names=names))
@@ -32,70 +34,67 @@ def _mention(player: Account) -> str:
     return f'<a href="tg://user?id={player.tg_user_id}">{name_html(player.name)}</a>'
 
 
-def list_evening(translator: Translator, evening: Evening, *, is_paused: bool) -> list[str]:
-    """Render tonight's table, and then either the break or the outcome of the night."""
-    if evening.is_over:
-        return _list_outcome(translator, evening)
-    lines = _list_table(translator, translator.text("night_leaders"), evening)
-    if not is_paused:
+def list_after_round(translator: Translator, tonight: NightView, over: RoundOver) -> list[str]:
+    """Render tonight's table, and then what comes next or the outcome of the night."""
+    if tonight.is_over:
+        return list_outcome(translator, tonight)
+    lines = _list_table(translator, translator.text("night_leaders"), tonight)
+    if tonight.next_round_ms is None:
+        lines.append(translator.text("night_nearly_over"))
+    elif over.pause is None:
         lines.append(translator.text("night_break", time=translator.render_duration(BREAK_MS)))
+    if over.reason == "ended" and tonight.next_round_ms is not None:
+        lines.append(translator.text("night_stop_hint"))
     return lines
 
 
-def _list_outcome(translator: Translator, evening: Evening) -> list[str]:
-    if not evening.player_count:
+def list_outcome(translator: Translator, tonight: NightView) -> list[str]:
+    """Render the final table and the winner of a night."""
+    if not tonight.player_count:
         return [translator.text("night_idle")]
-    players = translator.text("players", evening.player_count)
+    players = translator.text("players", tonight.player_count)
     title = translator.text("night_over", players=players)
-    if not evening.table:
+    if not tonight.table:
         return [title]
-    first = evening.table[0]
-    if first.tied_count == 1:
-        winner = translator.text("night_winner", name=name_html(first.name))
-    else:
-        winner = translator.text("night_tie")
-    return [*_list_table(translator, title, evening), winner]
+    lines = _list_table(translator, title, tonight)
+    if tonight.unlisted_count:
+        lines.append(translator.text("night_more", number=tonight.unlisted_count))
+    leaders = [row for row in tonight.table if row.place == 1]
+    if len(leaders) > 1:
+        return [*lines, translator.text("night_tie")]
+    return [*lines, translator.text("night_winner", name=name_html(leaders[0].name))]
 
 
-def _list_table(translator: Translator, title: str, evening: Evening) -> list[str]:
-    if not evening.table:
+def _list_table(translator: Translator, title: str, tonight: NightView) -> list[str]:
+    if not tonight.table:
         return []
-    names = [row.name for row in evening.table]
+    names = [row.name for row in tonight.table]
     lines = [f"<b>{title}</b>"]
-    for row in evening.table:
+    for row in tonight.table:
         wins = translator.text("wins", row.wins)
         score = f"· {wins}"
         lines.append(
             tables.render_row(translator, row.place, row.name, names, score, name_px=_NAME_PX)
         )
-    leaders = [row for row in evening.table if row.place == 1]
-    if evening.is_over and (unlisted := leaders[0].tied_count - len(leaders)):
-        wins = translator.text("wins", leaders[0].wins)
-        lines.append(translator.text("tied_players", unlisted, stars=wins))
     return lines
-
-
-def render_over(translator: Translator, over: NightOver) -> str:
-    """Render the last message of a night that doesn't end with a round."""
-    lines = _list_outcome(translator, over.evening)
-    return "\n".join([*lines, *list_next(translator, over.night)])
 
 
 def render_without_topic(translator: Translator, message: NightWithoutTopic) -> str:
     """Say that a night can't take place, because the only topic for games is closed."""
-    return "\n".join(
-        [translator.text("night_without_topic"), *list_next(translator, message.night)]
-    )
-
-
-def render_chosen(translator: Translator, chosen: NightChosen) -> str:
-    """Tell the group about its new game night."""
-    time = render_night_time(translator, NightTime(chosen.weekday, chosen.hour))
-    lines = [translator.text("night_chosen", time=time), *list_next(translator, chosen.night)]
+    lines = [translator.text("night_without_topic"), *list_next(translator, message.next_night)]
     return "\n".join(lines)
 
 
-def list_next(translator: Translator, night: NightNews | None) -> list[str]:
+def render_chosen(translator: Translator, chosen: NightChosen) -> str:
+    """Tell the group when its game night is from now on."""
+    if chosen.next_night is None:
+        return translator.text("night_turned_off")
+    time = render_night_time(translator, NightTime(chosen.weekday, chosen.hour))
+    lines = [translator.text("night_chosen", time=time), *list_next(translator, chosen.next_night)]
+    return "\n".join(lines)
+
+
+def list_next(translator: Translator, night: NextNight | None) -> list[str]:
     """Render the line about the next night, if the group has or has just had a game night."""
     if night is None:
         return []

@@ -125,6 +125,18 @@ class Message:
         return [button["text"] for row in self.keyboard for button in row]
 
     @property
+    def mentioned_ids(self) -> list[int]:
+        """The members who have a notification for a mention in this message.
+
+        Deleting the message, or editing the mention away, withdraws it.
+        """
+        if self.is_deleted:
+            return []
+        ids = [each["user"]["id"] for each in self.entities if each["type"] == "text_mention"]
+        statuses = {id_: member.status for id_, member in self.chat.members.items()}
+        return [id_ for id_ in ids if statuses.get(id_, "left") not in {"left", "kicked"}]
+
+    @property
     def thread_id(self) -> int:
         """The topic ID or, outside topics, the ID of the first message in the reply chain."""
         if self.topic_id or self.reply_to is None or self.chat.kind != "supergroup":

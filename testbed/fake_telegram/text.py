@@ -29,6 +29,7 @@ _TOKEN: Final = re.compile(
 )
 _ATTRIBUTE: Final = re.compile(r'([a-z-]+)="([^"]*)"', re.IGNORECASE)
 _REFERENCE: Final = re.compile(r"&(?:lt|gt|amp|quot|#\d+|#x[0-9a-f]+);", re.IGNORECASE)
+_MENTION: Final = re.compile(r"tg://user\?id=(\d+)")
 _COMMAND: Final = re.compile(r"(?<!\S)/\w{1,64}(?:@\w{3,32})?", re.ASCII)
 
 
@@ -99,6 +100,9 @@ def _read_details(name: str, token: re.Match[str]) -> Json:
     attributes = {
         key.lower(): _unescape(value) for key, value in _ATTRIBUTE.findall(token["attributes"])
     }
+    if name == "a" and (mention := _MENTION.fullmatch(attributes.get("href", ""))):
+        user = {"id": int(mention[1]), "is_bot": False, "first_name": "User"}
+        return {"type": "text_mention", "user": user}
     if name == "a":
         return {"url": attributes.get("href", "")}
     if name == "tg-time":

@@ -219,7 +219,9 @@ async def test_visitor_starts_a_short_game_night(tmp_path: Path) -> None:
         await button.click()
         await expect(chat).to_contain_text("Who wins the most tonight?")
         await button.click()
-        await expect(page.locator(".toasts")).to_contain_text("already on")
+        await expect(chat).to_contain_text("already on")
+        await send(page, "/endgame")
+        await expect(chat).to_contain_text("A second /endgame")
         await send(page, "/endgame")
         await expect(chat).to_contain_text("Game night is over")
 

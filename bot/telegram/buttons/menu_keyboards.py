@@ -6,7 +6,7 @@ from typing import Final
 
 from telegram.constants import KeyboardButtonStyle
 
-from bot.telegram.buttons.callback_data import MenuAction
+from bot.telegram.buttons.callback_data import MenuAction, RunCommand
 from bot.telegram.buttons.keyboards import Button, Keyboard, arrange, build_button
 from bot.texts import settings_menu
 from bot.texts.names import cut
@@ -125,7 +125,10 @@ def _build_night_page(translator: Translator, weekday: int | None, view: Setting
         for each in range(EVERY_DAY + 1)
     ]
     no_night = _build_choices(Setting.NIGHT, {OFF: translator.text("button_no_night")}, current)
-    return [*arrange(buttons, 2), no_night]
+    start_now = build_button(
+        translator.text("button_night_now"), RunCommand(view.room_id, "/gamenight")
+    )
+    return [[start_now], *arrange(buttons, 2), no_night]
 
 
 def _label_players(setting: Setting, view: SettingsView) -> dict[str, str]:

@@ -5,12 +5,13 @@ from typing import Final
 
 from engine import redis_keys
 from engine.game.messages import Reason, RejectedError, Rejection
-from engine.game.request_id import RequestId
+from engine.game.request_id import RequestId, is_typed
 from engine.ids import RoomId, RoundId
 from engine.service.admin import access
 from engine.service.core import directory
 from engine.service.core.context import Services
 from engine.service.core.requests import Outcome, Request
+from engine.service.play.nights.views import explain_missing_round
 from engine.service.play.payload import dedup_key_of
 from engine.store import guesses
 
@@ -45,6 +46,8 @@ async def reject_unless_known(
         if not await _try_to_warn_anonymous(services, room.id, rejection.round_id):
             return Outcome.REJECTED
         rejection = replace(rejection, round_id=None)  # the warning outlasts the round
+    elif rejection.reason is Reason.NO_ROUND and is_typed(request.request_id):
+        rejection = await explain_missing_round(services, room)
     raise RejectedError.of(rejection)
 
 

@@ -13,7 +13,7 @@ from engine.ids import PlayerId
 from engine.service.admin.pause import read_ongoing_pause
 from engine.service.core.hints import claim_hint
 from engine.service.core.work import UnitOfWork
-from engine.service.play import evenings
+from engine.service.play.nights.steps import follow_round
 from engine.store import (
     daily as daily_store,
     guesses,
@@ -58,15 +58,16 @@ async def end_round(
     is_winner_hidden = winner_id in hidden_ids
     if not room.is_private:
         await daily_store.end_doubts(work.sql, room.chat_id, round_.id, work.calendar_ms)
-    evening, night = await evenings.report_round(work, room, round_, ended_ms)
+    tonight, next_night = await follow_round(work, room, round_, ended_ms)
     week_leaders: tuple[messages.Winner, ...] = ()
-    if round_.player_count > 1 and evening is None:
+    if round_.player_count > 1 and tonight is None:
         week_leaders = await _list_leader_and_winner(
             work, room, None if is_winner_hidden else winner_id, calendar_ms
         )
     pause = await read_ongoing_pause(work.sql, room, work.services.clock)
     work.services.metrics.round_guesses.labels(round_.size.name, reason).observe(round_.guess_count)
     _log.info("round_over", room_id=round_.room_id, round_id=round_.id, reason=reason)
+    suggests_daily = not (tonight or next_night) and await _claim_daily_hint(work, room, round_)
     return messages.RoundOver(
         reason=reason,
         winner=NO_NAME if is_winner_hidden else winner_name,
@@ -84,9 +85,9 @@ async def end_round(
         channel_post_id=room.channel_post_id,
         pause=None if room.is_private else pause,
         had_board=room.has_board_of(round_.id),
-        suggests_daily=not (night or evening) and await _claim_daily_hint(work, room, round_),
-        night=night,
-        evening=evening,
+        suggests_daily=suggests_daily,
+        next_night=next_night,
+        tonight=tonight,
         costly_misses=round_.costly_misses,
         name=stopper.name if stopper else None,
         tg_user_id=stopper.tg_user_id if stopper else None,

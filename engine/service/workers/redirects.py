@@ -14,7 +14,7 @@ from engine.game.model import Room
 from engine.service.core import addresses
 from engine.service.core.context import Services
 from engine.service.core.work import unit_of_work
-from engine.service.play.game_nights import move_night
+from engine.service.play.nights.starting import move_night
 from engine.store import outbox
 
 
@@ -43,6 +43,6 @@ def _adapt(content: Message) -> Message | None:
     match content:
         case Digest() | NightOver() | NightWithoutTopic():
             return content
-        case RoundOver(evening=evening) if evening and evening.is_over:
-            return NightOver(evening, content.night)
+        case RoundOver(tonight=tonight) if tonight and tonight.is_over:
+            return NightOver(tonight, content.next_night)
     return None

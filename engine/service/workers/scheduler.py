@@ -17,8 +17,9 @@ from engine.service.core.context import Services
 from engine.service.core.errors import is_transient
 from engine.service.core.timing.clock import QueueClock
 from engine.service.daily.digests import find_due_digests, write_digest
-from engine.service.play.game_nights import find_due_nights, start_night
-from engine.store import digests, game_nights
+from engine.service.play.nights.starting import find_due_schedules, start_scheduled
+from engine.store import digests
+from engine.store.nights import schedules
 from engine.store.statements import Connection
 
 STEP_MS: Final = 250
@@ -46,7 +47,7 @@ class _Event(NamedTuple):
 
 
 _EVENTS: Final = (
-    _Event("game_night", find_due_nights, start_night, game_nights.schedule_next),
+    _Event("game_night", find_due_schedules, start_scheduled, schedules.schedule_next),
     _Event("digest", find_due_digests, write_digest, digests.take_due),
 )
 """Game nights go first, because a late one is skipped."""

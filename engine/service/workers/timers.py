@@ -11,10 +11,11 @@ from typing import Final, NamedTuple
 from engine.service.admin.pause import end_due_pauses
 from engine.service.core.context import Services
 from engine.service.core.timing.watermark import Watermark
-from engine.service.play.game_nights import end_due_breaks
+from engine.service.play.nights.timer import IDLE_INTERVAL_S, run_due_nights
 from engine.service.play.rounds import end_due_rounds
 from engine.service.workers.scheduler import STEP_MS, Scheduler
-from engine.store import breaks, game_nights, pauses, rounds
+from engine.store import pauses, rounds
+from engine.store.nights import records, schedules
 from engine.store.statements import Connection
 
 _CLOCK_S: Final = 1
@@ -38,19 +39,25 @@ class Timer(NamedTuple):
 
 
 def list_timers(services: Services) -> list[Timer]:
-    """Return the timers of rounds, pauses, breaks and game nights."""
+    """Return the timers of rounds, pauses, game nights and their schedules."""
     return [
         Timer(rounds.find_due, end_due_rounds, _CLOCK_S),
-        Timer(pauses.find_due, end_due_pauses, _CLOCK_S),
-        Timer(breaks.find_due, end_due_breaks, 2 * _SWEEP_S, busy_s=_CLOCK_S),
+        Timer(pauses.find_due, _end_pauses, _CLOCK_S),
+        Timer(records.find_due, run_due_nights, IDLE_INTERVAL_S, busy_s=_CLOCK_S),
         Timer(
-            game_nights.find_due,
+            schedules.find_due,
             Scheduler(services.clock).run_due_events,
             _SWEEP_S,
             busy_s=STEP_MS / 1_000,
             is_on_calendar=True,
         ),
     ]
+
+
+async def _end_pauses(services: Services) -> None:
+    """Lift the due pauses, and continue their nights. A pause that /resume lifted is due too."""
+    if await end_due_pauses(services):
+        await run_due_nights(services)
 
 
 def build_watermark(services: Services) -> Watermark:

@@ -3,7 +3,8 @@
 from bot.settings import Settings
 from engine.game.nights import EVERY_DAY
 from engine.service.core.context import Services
-from engine.store import breaks, digests, game_nights, rounds
+from engine.store import digests, rounds
+from engine.store.nights import records, schedules
 from testbed.fake_telegram import Chat, User
 from testbed.room import unsent
 from testbed.rounds import read_round
@@ -26,10 +27,10 @@ async def go_to(hour: int, clock: Clock, services: Services) -> None:
         now_ms = services.clock.now_ms() + 1_000  # the clocks of two processes differ a little
         async with services.database.reading() as sql:
             finders = (
-                game_nights.find_due,
+                schedules.find_due,
                 digests.find_due_chats,
                 rounds.find_due,
-                breaks.find_due,
+                records.find_due,
             )
             is_due = any([await find(sql, now_ms, 1) for find in finders])
         return not is_due and not await unsent(services)

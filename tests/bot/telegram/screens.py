@@ -10,14 +10,10 @@ from playwright.async_api import Browser, Page
 from pydantic import SecretStr
 
 from bot.composition.process import serve_telegram
-from bot.composition.services import open_services
-from bot.runtime.database import database_url
 from bot.settings import Settings
 from bot.texts.render import Renderer
 from demo.chat import list_visible
-from engine.game.model import ChatLocation, Round
-from engine.game.nights import NIGHT_MS
-from engine.service.play.game_nights import start_unscheduled_night
+from engine.game.model import Round
 from testbed.browser import open_browser
 from testbed.fake_telegram import Chat, FakeTelegram, Message, User
 from testbed.rounds import live_boards, read_round, start_round, tap
@@ -123,7 +119,7 @@ async def photograph(settings: Settings, redis_url: str, stop: asyncio.Event) ->
         await photograph_round(browser, bot, telegram, "en")
         await photograph_round(browser, bot, telegram, "ar")
         await photograph_settings(browser, bot, telegram)
-        await photograph_night(browser, bot, redis_url, telegram)
+        await photograph_night(browser, bot, telegram)
         stop.set()
         await running
 
@@ -218,14 +214,11 @@ async def photograph_settings(browser: Browser, bot: Settings, telegram: FakeTel
     await take(browser, "settings", forum, lina, last=2)
 
 
-async def photograph_night(
-    browser: Browser, bot: Settings, redis_url: str, telegram: FakeTelegram
-) -> None:
+async def photograph_night(browser: Browser, bot: Settings, telegram: FakeTelegram) -> None:
     """Take a screenshot of the result of a game night's third round."""
     ana, ben, mira = (telegram.user(name) for name in ("Ana", "Ben", "Mira"))
     group = telegram.supergroup("Friday Friends", ana, ben, mira)
-    async with open_services(bot, redis_url, database_url(bot)) as services:
-        await start_unscheduled_night(services, ChatLocation(group.id), NIGHT_MS)
+    await group.send(ana, "/gamenight")
     await group.wait_for("Who wins the most")
     for number, winner in enumerate((mira, ben, mira), start=1):
         if number > 1:

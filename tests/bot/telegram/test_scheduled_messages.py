@@ -9,7 +9,7 @@ from bot.telegram.outbound import card_editor
 from engine.game.model import ChatLocation
 from engine.service.core.context import Services
 from engine.service.operators.blocks import set_block
-from testbed.fake_telegram import Chat, FakeTelegram, Message, User
+from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.room import OLGA
 from testbed.rounds import live_boards, read_round, start_round
 from testbed.waiting import wait_until
@@ -38,21 +38,17 @@ def forum(telegram: FakeTelegram, ana: User, ben: User) -> Chat:
     return telegram.supergroup("Forum", ana, ben, is_forum=True)
 
 
-def list_mentions(message: Message) -> list[str]:
-    return [each["url"] for each in message.entities if each["type"] == "text_link"]
-
-
 async def go_to_monday(clock: Clock, services: Services) -> None:
     for _ in range(4):
         await go_to(10, clock, services)
 
 
-async def test_only_the_first_board_of_a_night_notifies_and_mentions_the_last_players(
+async def test_only_the_call_and_the_last_message_notify_and_the_call_stays(
     bot: Settings, services: Services, group: Chat, clock: Clock, *, ana: User, ben: User
 ) -> None:
     await set_night(group)
     await go_to(20, clock, services)
-    assert list_mentions(await group.wait_for("Who wins the most")) == []
+    assert (await group.wait_for("Who wins the most")).mentioned_ids == []
     await win(bot, group, ben, ana)
     result = await group.wait_for("The next round starts in 20 s")
     await group.press(ana, result, "▶ Next round")
@@ -60,20 +56,53 @@ async def test_only_the_first_board_of_a_night_notifies_and_mentions_the_last_pl
         lambda: [each for each in live_boards(group) if each.id > result.id], "the next board"
     )
     assert boards[0].is_silent
+    assert result.is_silent
     await go_to(22, clock, services)
     last = await group.wait_for("Ben\u2069 wins the evening")
     assert "2 players" in last.text
+    assert not last.is_silent
     assert last.text.endswith("Next game night: tomorrow, 20:00")
     assert 'format="r">tomorrow</tg-time>' in last.html, "it may be today for some readers"
 
     await go_to(20, clock, services)
-    board = await group.wait_for("come and play")
-    assert list_mentions(board) == [f"tg://user?id={user.id}" for user in (ben, ana)]
-    assert not board.is_silent
-    group.sent.clear()
-    clock.skip(30_000)
-    await group.send(ana, "/board")
-    assert list_mentions(await group.wait_for("Game night · ")) == []
+    call = await group.wait_for("come and play")
+    (board,) = await wait_until(
+        lambda: [each for each in live_boards(group) if each.id > call.id], "the board follows"
+    )
+    assert (call.is_silent, board.is_silent) == (False, True)
+    await win(bot, group, ana, ana)
+    await wait_until_idle(group.telegram, services.redis)
+    assert call.mentioned_ids == [ben.id, ana.id]
+    group.telegram.assert_clean()
+
+
+async def test_call_mentions_five_members_and_nobody_who_has_left_without_a_notice(
+    bot: Settings, services: Services, telegram: FakeTelegram, clock: Clock
+) -> None:
+    departed, *others = players = [telegram.user(f"Player {number}") for number in range(7)]
+    group = telegram.supergroup("Friends", telegram.user("Owner"), *players)
+    await set_night(group)
+    await go_to(20, clock, services)
+    round_ = await read_round(bot, group)
+    for player in others:
+        await group.send(player, "".join(round_.theme.emoji_of(round_.secret[::-1])))
+    await win(bot, group, departed, others[0])
+    await go_to(22, clock, services)
+    group.members[departed.id].status = "left"
+    await go_to(20, clock, services)
+    call = await group.wait_for("come and play")
+    assert len(call.mentioned_ids) == 5
+    assert departed.first_name not in call.text
+
+
+@pytest.mark.usefixtures("bot")
+async def test_admin_starts_a_night_from_the_menu(group: Chat, ben: User) -> None:
+    menu = await open_menu(group, group.owner)
+    await choose(menu, group.owner, "Game night")
+    assert "admins" in await (await group.press(ben, menu, "▶ Start now")).answer
+    await group.press(group.owner, menu, "▶ Start now")
+    assert not (await group.wait_for("Game night has begun")).is_silent
+    await group.wait_for("Game night · ends")
     group.telegram.assert_clean()
 
 
@@ -242,7 +271,7 @@ async def test_player_who_may_have_left_is_not_called_to_the_next_night(
     await solve(bot, group.telegram, ben, wrong_guesses=0)
     await group.wait_for("👤")
     await go_to(20, clock, services)
-    assert list_mentions(await group.wait_for("come and play")) == [f"tg://user?id={ana.id}"]
+    assert (await group.wait_for("come and play")).mentioned_ids == [ana.id]
 
 
 @pytest.mark.slow

@@ -16,11 +16,11 @@ from engine.game.model import Account, ChatLocation
 from engine.game.nights import NightTime
 from engine.game.settings import Choice, MenuPage, Setting
 from engine.game.zones import list_zones
-from engine.ids import ChatId, PlayerId
+from engine.ids import ChatId, PlayerId, RoomId
 from engine.service.admin.pause import PauseView
 from engine.service.admin.settings import SettingsView
 from engine.store.bans import IgnoredPlayer, hash_account
-from engine.store.game_nights import GameNight
+from engine.store.nights.schedules import Schedule
 from engine.store.rooms import ChatSettings
 from engine.store.rounds import RoundPlayer
 from testbed.fake_telegram.text import parse_html
@@ -59,6 +59,7 @@ def check_labels(rows: Keyboard) -> None:
 def test_every_menu_option_is_reachable_and_fits_a_small_phone(language: str) -> None:
     translator = Translator(language)
     view = SettingsView(
+        room_id=RoomId("ROM00000000001"),
         location=ChatLocation(-1, has_topics=True),
         now_ms=JULY_MS,
         pause=PauseView(by_operator=False, name="<Ana>", ends_ms=JULY_MS),
@@ -72,7 +73,7 @@ def test_every_menu_option_is_reachable_and_fits_a_small_phone(language: str) ->
             only_thread_id=7,
             is_forum_paused=False,
         ),
-        night=GameNight(ChatId("CHT00000000001"), -1, 0, NightTime(6, 20), "UTC", 0, 0),
+        night=Schedule(ChatId("CHT00000000001"), -1, 0, NightTime(6, 20), "UTC", 0, 0),
         ignored=tuple(IgnoredPlayer(hash_account(number), f"T{number}") for number in range(40)),
         players=(RoundPlayer(PlayerId("PLR00000000001"), Account(1, "Ben"), 3),),
     )
@@ -90,8 +91,9 @@ def test_every_menu_option_is_reachable_and_fits_a_small_phone(language: str) ->
         for button in buttons:
             assert len(str(button["callback_data"])) <= 64
             action = callback_data.decode(str(button["callback_data"]))
-            assert isinstance(action, callback_data.MenuAction)
-            if isinstance(action, Choice):
+            if isinstance(action, callback_data.RunCommand):
+                assert action.text == "/gamenight"
+            elif isinstance(action, Choice):
                 choices.add(action)
             elif action not in pages:
                 pages.append(action)

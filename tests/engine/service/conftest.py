@@ -1,7 +1,16 @@
+from collections.abc import Callable
+
 import pytest
 
 from engine.lanes import clients
+from engine.service.core.context import Services
 from engine.store.postgres import SERVER_SETTINGS
+from tests.engine.service.daily.playing import Calendar
+
+
+@pytest.fixture
+def calendar(services: Services, pass_time: Callable[[int], None]) -> Calendar:
+    return Calendar(services, pass_time)
 
 
 @pytest.fixture(autouse=True)

@@ -9,8 +9,6 @@ from uuid import uuid4
 
 import httpx
 
-from engine.ids import RoundId
-from engine.store import rounds
 from testbed.fake_telegram import Chat, Message, User
 from testbed.rounds import list_keys, live_boards
 from tests.bot.telegram.links import launch_data
@@ -171,21 +169,15 @@ async def language(stage: Stage) -> None:
 
 
 async def game_night(stage: Stage) -> None:
-    """A win, a break and the next round. The schedule would have to wait for a full hour."""
+    """A call, a win, a break, the next round, and the end of the night."""
     group, ana, ben = _open_group(stage)
-    round_ = await _prepare_round(stage, group)
-    await stage.prepare(_make_night(stage, round_))
+    await stage.step(group.send(ana, "/gamenight"))
+    round_ = await _read_round(stage, group)
     await stage.step(group.send(ben, round_.right))
     await stage.wait(25)
     await stage.wait(10)
     await stage.step(group.send(ana, "/endgame"))
-
-
-async def _make_night(stage: Stage, round_: _Round) -> None:
-    night_ms = 3_620_000  # a retry then doesn't change the length of the next round in minutes
-    async with stage.database.transaction() as sql:
-        round_id = RoundId(round_.id)
-        await rounds.update(sql, round_id, night_id=round_id, night_ms=night_ms, is_game_night=True)
+    await stage.step(group.send(ana, "/endgame"))
 
 
 async def timed_pause(stage: Stage) -> None:

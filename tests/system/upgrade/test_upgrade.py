@@ -17,11 +17,12 @@ from engine import redis_keys
 from engine.game.messages import (
     AdminAction,
     BoardUpdate,
-    Evening,
     GuessResult,
     HelpPage,
     Leaderboard,
     Message,
+    NightChosen,
+    NightOver,
     NightWinner,
     Profile,
     RoundOver,
@@ -150,7 +151,17 @@ async def test_upgrade_continues_a_game_night_and_starts_no_reminder(upgraded: S
     await room.post("/resume", message_id=1_000)
     await room.post(await room.secret(), message_id=1_001)
     await score_all(upgraded)
-    assert (await room.messages(RoundOver))[-1].evening == Evening((NightWinner(1, "Ana", 1),))
+    assert (await room.messages(RoundOver))[-1].tonight.table == (NightWinner(1, "Ana", 1),)
+
+
+@on_sqlite
+@pytest.mark.parametrize("samples", ["0.25.0"], indirect=True)
+async def test_unsent_night_messages_keep_their_table_and_date(upgraded: Services) -> None:
+    room = Room(upgraded, PAUSED_TG_CHAT_ID)
+    (chosen,) = await room.messages(NightChosen)
+    (over,) = await room.messages(NightOver)
+    assert chosen.next_night == over.next_night is not None
+    assert over.tonight.table == (NightWinner(1, "Ben", 2),)
 
 
 @on_sqlite

@@ -13,6 +13,8 @@ from engine.lanes import RedisClient, write_even_if_full
 from engine.service.core.tasks import BackgroundTasks
 from engine.service.core.timing.clock import QueueClock
 
+GRACE_MS: Final = 2_000
+"""Grace period after a deadline, so that updates received just in time can still be stored."""
 _SAVE_INTERVAL_MS: Final = 1_000
 
 

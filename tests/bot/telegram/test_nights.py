@@ -1,6 +1,6 @@
 """A group with a game night on Fridays, which plays twice and then loses interest.
 
-``pytest -s -m slow tests/bot/telegram/test_game_nights.py`` prints what its members read.
+``pytest -s -m slow tests/bot/telegram/test_nights.py`` prints what its members read.
 """
 
 from datetime import UTC, datetime
@@ -11,7 +11,8 @@ from engine.game.days import local_day_of, weekday_of
 from engine.game.model import ChatLocation
 from engine.game.nights import NightTime
 from engine.service.core.context import Services
-from engine.store import game_nights, rooms
+from engine.store import rooms
+from engine.store.nights import schedules
 from testbed.fake_telegram import Chat, User
 from tests.bot.running import RunBot
 from tests.bot.telegram.clock import Clock
@@ -51,7 +52,7 @@ async def test_month_of_a_group(
         await group.wait_for("The rules")
         async with services.database.transaction() as sql:
             room = await rooms.lock_at(sql, ChatLocation(group.id), services.ids.mint)
-            await game_nights.save(sql, room, NightTime(4, 20), due_ms=0)
+            await schedules.save(sql, room, NightTime(4, 20), due_ms=0)
         seen_count = len(group.sent)
         for hour in [20, 22, 9] * 38:
             await go_to(hour, clock, services)
@@ -71,7 +72,8 @@ async def test_month_of_a_group(
         posts = [sent for sent in group.sent if text in sent.text and not sent.is_edit]
         return [not sent.message.is_silent for sent in posts]
 
-    assert list_sounds("Game night · ").count(True) == 5
+    assert list_sounds("Game night has begun") == [True] * 5
+    assert not any(list_sounds("Game night · "))
     assert list_sounds("wins the evening") == [True, True]
     assert list_sounds("Next game night: Friday, ") == [True, True, False, False]
     assert list_sounds("This week: 3★, rank 1") == [True, True]

@@ -8,9 +8,12 @@ import pytest
 from engine import redis_keys
 from engine.game.days import HOUR_MS
 from engine.game.messages import (
+    AdminAction,
     BoardUpdate,
     Digest,
-    NightNews,
+    NextNight,
+    NightChosen,
+    NightOver,
     Reason,
     Rejection,
     RoundOver,
@@ -24,13 +27,14 @@ from engine.service.core.directory import register_room
 from engine.service.core.requests import Outcome
 from engine.service.operators.actions import set_global_pause, set_room_pause
 from engine.service.operators.blocks import set_block
-from engine.service.play.game_nights import find_due_nights
+from engine.service.play.nights.starting import find_due_schedules
+from engine.service.play.nights.timer import run_due_nights
 from engine.service.play.rounds import end_due_rounds
 from engine.service.workers.scheduler import Scheduler
-from engine.store import game_nights
+from engine.store.nights import schedules
 from testbed.room import ANA, BEN, OLGA, Room, score_all
-from tests.engine.service.daily.nights import FRIDAYS, NIGHTLY, run_nights
 from tests.engine.service.daily.playing import Calendar, play_from
+from tests.engine.service.nights.playing import FRIDAYS, NIGHTLY, run_nights, stop_night
 from tests.support.databases import on_both
 
 
@@ -52,12 +56,11 @@ async def test_night_starts_once_on_its_weekday_in_the_groups_size_and_zone(
 
     await room.post("/endgame", BEN, is_admin=False)
     assert await room.messages(Rejection) == [Rejection(Reason.NOT_ADMIN, "Ben")]
-    await room.post("/endgame")
+    await stop_night(room)
     assert not await run_nights(room)
-    (over,) = await room.messages(RoundOver)
-    assert over.night
-    assert over.night.next_ms == calendar.find_ms(12, "20:00", "Asia/Kolkata")
-    assert not over.suggests_daily
+    (over,) = await room.messages(NightOver)
+    assert over.next_night.next_ms == calendar.find_ms(12, "20:00", "Asia/Kolkata")
+    assert not (await room.messages(RoundOver))[0].suggests_daily
     await room.run(room.press(ANA), "/newgame")
     assert (await room.round()).minutes == 30
 
@@ -72,7 +75,7 @@ async def test_night_is_skipped_if_the_bot_is_over_half_an_hour_late(
     await room.choose(Setting.NIGHT, NIGHTLY)
     calendar.go_to(*moment)
     assert await run_nights(room) == is_started
-    assert await find_due_nights(room.services, 9) == []
+    assert await find_due_schedules(room.services, 9) == []
 
 
 async def test_night_waits_for_the_updates_from_before_its_hour(
@@ -89,7 +92,9 @@ async def test_night_waits_for_the_updates_from_before_its_hour(
 @pytest.mark.parametrize(
     "obstacle", ["paused", "by operator", "all paused", "blocked", "removed", "off"]
 )
-async def test_night_is_skipped_silently(room: Room, calendar: Calendar, obstacle: str) -> None:
+async def test_night_in_which_the_room_is_never_free_ends_without_a_word(
+    room: Room, calendar: Calendar, obstacle: str
+) -> None:
     services = room.services
     await room.choose(Setting.NIGHT, NIGHTLY)
     room_id = (await register_room(services, room.location)).id
@@ -102,10 +107,12 @@ async def test_night_is_skipped_silently(room: Room, calendar: Calendar, obstacl
         "off": lambda: room.choose(Setting.NIGHT, OFF),
     }[obstacle]()
     unsent = await room.messages(object)
-    calendar.go_to(0, "20:00")
-    assert not await run_nights(room)
+    for time in ("20:00", "21:01"):
+        calendar.go_to(0, time)
+        assert not await run_nights(room)
     assert await room.messages(object) == unsent
-    assert await find_due_nights(services, 9) == []
+    assert not await run_due_nights(services)
+    assert await find_due_schedules(services, 9) == []
 
 
 @pytest.mark.parametrize("command", ["/pause no game tonight", "/pause"])
@@ -134,7 +141,7 @@ async def test_change_of_summer_time_neither_skips_nor_repeats_a_night(
     for hours in range(1, 40):
         calendar.go_to_ms(began_ms + hours * HOUR_MS)
         if await run_nights(room):
-            await room.post("/endgame")
+            await stop_night(room)
     assert (await room.round()).number == 2
 
 
@@ -151,10 +158,10 @@ async def test_night_in_an_hour_that_summer_time_skips_starts_at_midnight(
     calendar.go_to(day, "12:00", zone)
     await room.choose(Setting.ZONE, zone)
     await room.choose(Setting.NIGHT, NightTime(weekday, 23).encode())
-    assert await find_due_nights(room.services, 9) == []
+    assert await find_due_schedules(room.services, 9) == []
     calendar.go_to(day + 1, "00:00", zone)
     assert await run_nights(room)
-    assert await find_due_nights(room.services, 9) == []
+    assert await find_due_schedules(room.services, 9) == []
 
 
 async def test_nights_that_stay_due_keep_no_digest_waiting(
@@ -167,7 +174,7 @@ async def test_nights_that_stay_due_keep_no_digest_waiting(
     for number in range(2, 9):
         await Room(services, -number).choose(Setting.NIGHT, NIGHTLY)
     await play_from(room, ANA)
-    monkeypatch.setattr(game_nights, "schedule_next", stay_due)
+    monkeypatch.setattr(schedules, "schedule_next", stay_due)
     calendar.go_to(1, "09:00")
     scheduler = Scheduler(services.clock)
     for _ in range(2):
@@ -198,10 +205,8 @@ async def test_night_turns_itself_off_after_three_in_a_row_without_a_guess(
         True,
         True,
     ]
-    assert results[-2].night == NightNews(
-        calendar.find_ms(5, "20:00"), "UTC", was_idle=True, days_ahead=1
-    )
-    assert results[-1].night == NightNews(None, "UTC", was_idle=True)
+    assert results[-2].next_night == NextNight(calendar.find_ms(5, "20:00"), "UTC", days_ahead=1)
+    assert results[-1].next_night == NextNight(None, "UTC")
 
 
 async def test_night_of_a_forum_is_in_its_topic_unless_the_game_is_confined_to_another(
@@ -212,8 +217,40 @@ async def test_night_of_a_forum_is_in_its_topic_unless_the_game_is_confined_to_a
     await other.post("/newgame 1 day")
     calendar.go_to(0, "20:00")
     assert await run_nights(chosen)
-    for topic in (chosen, other):
-        await topic.post("/endgame")
+    await stop_night(chosen)
+    await other.post("/endgame")
     await other.choose(Setting.TOPIC, ON)
     calendar.go_to(1, "20:00")
     assert await run_nights(other)
+
+
+@pytest.mark.parametrize(("time", "is_ours"), [("12:00", False), ("18:59", False), ("19:01", True)])
+async def test_plain_pause_is_ours_only_in_the_hour_before_a_night(
+    room: Room, calendar: Calendar, time: str, *, is_ours: bool
+) -> None:
+    await room.choose(Setting.NIGHT, NIGHTLY)
+    calendar.go_to(0, time)
+    assert (await room.post("/pause") is Outcome.ACCEPTED) == is_ours
+
+
+async def test_only_an_endless_pause_says_that_it_stops_game_nights(room: Room) -> None:
+    await room.post("/pause now")
+    await room.choose(Setting.NIGHT, NIGHTLY)
+    await room.post("/pause 5")
+    await room.post("/pause now")
+    await room.post("/resume")
+    await room.choose(Setting.PAUSE, ON)
+    pauses = [each for each in await room.messages(AdminAction) if each.says_paused]
+    assert [each.night_note for each in pauses] == [None, None, *["pause_stops_nights"] * 2]
+
+
+async def test_group_is_told_once_of_a_new_time_zone_and_that_game_night_is_off(
+    room: Room, calendar: Calendar
+) -> None:
+    await room.choose(Setting.NIGHT, NIGHTLY)
+    for setting, value in [(Setting.ZONE, "Asia/Kolkata"), (Setting.NIGHT, OFF)]:
+        await room.choose(setting, value)
+        await room.choose(setting, value)
+    _, moved, off = await room.messages(NightChosen)
+    assert moved.next_night.next_ms == calendar.find_ms(0, "20:00", "Asia/Kolkata")
+    assert off.next_night is None

@@ -6,6 +6,7 @@ from typing import Any, Final, NamedTuple
 import sqlalchemy as sa
 
 from engine.game.days import DAY_MS
+from engine.game.messages import NextNight
 from engine.game.model import Room
 from engine.game.nights import NightTime
 from engine.ids import ChatId
@@ -17,7 +18,7 @@ _HORIZON_MS: Final = 8 * DAY_MS
 """A later ``due_ms`` can only come from an incorrect system clock, so it is treated as due."""
 
 
-class GameNight(NamedTuple):
+class Schedule(NamedTuple):
     """The schedule of a group, with the topic in which it was set."""
 
     chat_id: ChatId
@@ -57,28 +58,34 @@ _SELECT_DUE: Final = (
 _UPDATE: Final = sa.update(game_nights).where(game_nights.c.chat_id == sa.bindparam("of_chat"))
 
 
-def _build_night(row: sa.Row[Any]) -> GameNight:
+def _build_schedule(row: sa.Row[Any]) -> Schedule:
     time = NightTime(row.weekday, row.hour)
-    return GameNight(
+    return Schedule(
         row.chat_id, row.tg_chat_id, row.thread_id, time, row.time_zone, row.due_ms, row.idle_count
     )
 
 
-async def find(sql: Connection, chat_id: ChatId) -> GameNight | None:
-    """Return the game night of a group, or None if it is off."""
+async def find(sql: Connection, chat_id: ChatId) -> Schedule | None:
+    """Return the schedule of a group, or None if its game night is off."""
     row = (await sql.execute(_SELECT_OF_CHAT, {"chat_id": chat_id})).first()
-    return None if row is None else _build_night(row)
+    return None if row is None else _build_schedule(row)
 
 
-async def lock(sql: Connection, chat_id: ChatId) -> GameNight | None:
+async def describe_next(sql: Connection, chat_id: ChatId, now_ms: int) -> NextNight | None:
+    """Describe the first night of a group after ``now_ms``, unless its game night is off."""
+    schedule = await find(sql, chat_id)
+    return schedule.time.describe_next(now_ms, schedule.time_zone) if schedule else None
+
+
+async def lock(sql: Connection, chat_id: ChatId) -> Schedule | None:
     """Like ``find``, but lock the row until the transaction ends."""
     row = (await sql.execute(_LOCK, {"chat_id": chat_id})).first()
-    return None if row is None else _build_night(row)
+    return None if row is None else _build_schedule(row)
 
 
 async def find_due(
     sql: Connection, now_ms: int, limit: int, skipped_ids: Collection[ChatId] = ()
-) -> list[GameNight]:
+) -> list[Schedule]:
     """Find the nights that must be started or skipped, the most overdue first."""
     parameters: dict[str, object] = {
         "now_ms": now_ms,
@@ -86,7 +93,7 @@ async def find_due(
         "limit": limit,
     }
     parameters |= {"skipped_ids": list(skipped_ids)}
-    return [_build_night(row) for row in await sql.execute(_SELECT_DUE, parameters)]
+    return [_build_schedule(row) for row in await sql.execute(_SELECT_DUE, parameters)]
 
 
 async def save(sql: Connection, room: Room, time: NightTime, due_ms: int) -> None:
@@ -95,12 +102,12 @@ async def save(sql: Connection, room: Room, time: NightTime, due_ms: int) -> Non
     await insert_rows(sql, game_nights, [row | time._asdict()], replace_conflicts)
 
 
-async def schedule_next(sql: Connection, chat_id: ChatId, now_ms: int) -> GameNight | None:
+async def schedule_next(sql: Connection, chat_id: ChatId, now_ms: int) -> Schedule | None:
     """Make the first night after ``now_ms`` the due one. Return the schedule from before."""
-    night = await lock(sql, chat_id)
-    if night is not None:
-        await update(sql, chat_id, due_ms=night.find_next_ms(now_ms))
-    return night
+    schedule = await lock(sql, chat_id)
+    if schedule is not None:
+        await update(sql, chat_id, due_ms=schedule.find_next_ms(now_ms))
+    return schedule
 
 
 async def update(sql: Connection, chat_id: ChatId, **columns: int) -> None:

@@ -1,0 +1,1 @@
+"""Game nights. See docs/architecture.md#game-night."""

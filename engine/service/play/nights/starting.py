@@ -1,0 +1,162 @@
+"""Starts a game night, at its scheduled hour or when an admin sends /gamenight."""
+
+from collections.abc import Collection
+from typing import Final
+
+from engine.game.messages import AdminAction, Message, NightWithoutTopic, Reason, RejectedError
+from engine.game.model import ChatLocation, Room, Round
+from engine.game.nights import MAX_MINUTES, MIN_MINUTES, NIGHT_MS, Night
+from engine.ids import NIGHT, ChatId, NightId
+from engine.service.admin.access import check_bans_and_topic
+from engine.service.core import addresses
+from engine.service.core.context import Services
+from engine.service.core.requests import Outcome, Request, run_room_command
+from engine.service.core.timing.watermark import read_watermarks_ms
+from engine.service.core.work import UnitOfWork, unit_of_work
+from engine.service.play.nights import steps
+from engine.service.play.nights.timer import is_behind
+from engine.service.play.opening import lock_open_round
+from engine.store import rooms, rounds
+from engine.store.nights import records, schedules
+
+_MAX_CHECKED: Final = 50
+"""More than a batch, so that a few chats whose updates are pending don't hold up the others."""
+
+
+async def find_due_schedules(
+    services: Services, limit: int, skipped_ids: Collection[ChatId] = ()
+) -> list[ChatId]:
+    """Find the groups whose hour has come, and whose earlier commands have all been handled."""
+    clock = services.clock
+    async with services.database.reading() as sql:
+        due = await schedules.find_due(sql, clock.calendar_ms(), _MAX_CHECKED, skipped_ids)
+    if not due:
+        return []
+    tg_chat_ids = [schedule.tg_chat_id for schedule in due]
+    watermarks_ms = await read_watermarks_ms(services.redis, services.clock, tg_chat_ids)
+    chat_ids: list[ChatId] = []
+    for schedule in due:
+        if starts_ms := schedule.find_start_ms(clock.calendar_ms()):
+            due_ms = clock.from_calendar(starts_ms)
+            if await is_behind(services, schedule.tg_chat_id, due_ms, watermarks_ms):
+                continue
+        chat_ids.append(schedule.chat_id)
+        if len(chat_ids) == limit:
+            break
+    return chat_ids
+
+
+async def start_scheduled(services: Services, chat_id: ChatId) -> None:
+    """Start or skip a due game night, and schedule the next one in the same transaction.
+
+    A night that is running already is extended instead.
+    """
+    async with unit_of_work(services) as work:
+        room = await _find_room(work, chat_id)
+        if room is None:
+            await schedules.schedule_next(work.sql, chat_id, work.calendar_ms)
+            return
+        room, running = await _lock(work, room.location)
+        night = await records.lock_running(work.sql, chat_id)
+        if night is not None and (night.room_id != room.id or night.ends_ms < work.now_ms):
+            return  # the scheduler tries again, once the timer has ended that night
+        now_ms = work.calendar_ms
+        schedule = await schedules.schedule_next(work.sql, chat_id, now_ms)
+        if schedule is None or not schedule.find_start_ms(now_ms):
+            return
+        night = night or await _create(work, room, work.now_ms)
+        ends_ms = max(night.ends_ms, work.now_ms + NIGHT_MS)
+        night = night._replace(ends_ms=ends_ms, is_scheduled=True, is_announced=False)
+        await _begin_in_topic(work, room, night, running)
+
+
+async def _find_room(work: UnitOfWork, chat_id: ChatId) -> Room | None:
+    if night := (await records.find_running(work.sql, [chat_id])).get(chat_id):
+        return await rooms.get(work.sql, night.room_id)
+    schedule = await schedules.find(work.sql, chat_id)
+    return await addresses.find_room(work, chat_id, schedule.thread_id) if schedule else None
+
+
+async def _lock(work: UnitOfWork, location: ChatLocation) -> tuple[Room, Round | None]:
+    """Lock a room, its chat and its open round, in the lock order."""
+    room = await rooms.lock_at(work.sql, location, work.services.ids.mint)
+    room = await rooms.lock_chat_of(work.sql, room)
+    return room, await lock_open_round(work.sql, room)
+
+
+async def _create(work: UnitOfWork, room: Room, starts_ms: int, duration_ms: int = 0) -> Night:
+    await records.delete_past(work.sql, room.chat_id)
+    night_id = NightId(work.services.ids.mint(NIGHT))
+    return Night(night_id, room.chat_id, room.id, starts_ms, starts_ms + duration_ms, starts_ms)
+
+
+async def _begin_in_topic(
+    work: UnitOfWork, room: Room, night: Night, running: Round | None
+) -> None:
+    if not room.is_outside_game_topic:
+        await steps.advance(work, room, night, running)
+        return
+    # The game topic has refused the call, and nobody may guess elsewhere.
+    await records.save(work.sql, night._replace(due_ms=None))
+    work.send(room, NightWithoutTopic(await steps.count_night(work, room, was_idle=True)))
+
+
+async def start_now(services: Services, request: Request, minutes: int) -> Outcome:
+    """Start a night that mentions nobody and leaves the schedule alone. The caller checks rights.
+
+    Raises:
+        RejectedError: If the chat is private or has a running night, the game is in another topic,
+            or ``minutes`` is out of range.
+    """
+    if request.location.is_private:
+        raise RejectedError(Reason.GROUPS_ONLY)
+    if not MIN_MINUTES <= minutes <= MAX_MINUTES:
+        raise RejectedError(Reason.BAD_NIGHT)
+
+    async def change(work: UnitOfWork, room: Room) -> list[Message]:
+        room, running = await _lock(work, room.location)
+        check_bans_and_topic(request, room.only_thread_id, bans=())
+        if await records.lock_running(work.sql, room.chat_id):
+            raise RejectedError(Reason.NIGHT_RUNNING)
+        night = await _create(work, room, request.time_ms(services.clock), minutes * 60_000)
+        if await steps.advance(work, room, night, running):
+            return []
+        return [AdminAction("night_waits")]
+
+    return await run_room_command(services, request, change, cap=None)
+
+
+async def move_night(services: Services, refused: Room) -> None:
+    """Start a night again in another topic, because its own topic has refused the call."""
+    async with unit_of_work(services) as work:
+        await rooms.lock_rooms_of_chat(work.sql, refused.tg_chat_id)
+        _, first = await _lock(work, refused.location)
+        night = await steps.lock_in_room(work, refused)
+        if night is None:
+            return
+        if first is not None:
+            await rounds.update(work.sql, first.id, night_id=None)
+            if first.opened_ms >= night.starts_ms and not first.guess_count:
+                await rounds.close(work.sql, first.id, work.now_ms, winner_id=None)
+        work.room_ids_to_refresh.add(refused.id)
+        room = await addresses.find_room(work, refused.chat_id, thread_id=None)
+        if room is None:
+            await records.save(work.sql, night._replace(due_ms=None, is_announced=False))
+            return
+        room, running = await _lock(work, room.location)
+        night = night._replace(room_id=room.id, is_announced=False)
+        await _begin_in_topic(work, room, night, running)
+
+
+async def forget_past_nights(services: Services) -> None:
+    """After a restore, drop the breaks and the due nights, which chats may have played since."""
+    now_ms = services.clock.calendar_ms()
+    async with services.database.transaction() as sql:
+        await records.end_without_round(sql)
+    while True:
+        async with services.database.transaction() as sql:
+            due = await schedules.find_due(sql, now_ms, _MAX_CHECKED)
+            for schedule in due:
+                await schedules.schedule_next(sql, schedule.chat_id, now_ms)
+        if len(due) < _MAX_CHECKED:
+            return
