@@ -48,7 +48,7 @@ class Outbox:
             id_ = MessageId(str(self._now_ms))
             message = OutgoingMessage(id_, room.chat_id, 0, content, created_ms=self._now_ms)
             self.backlog.append(Unsent(message, room, round_))
-        self._remove(find_obsolete(self.backlog))
+        self._remove(find_obsolete(self.backlog, now_ms=0))
 
     def call(self) -> Unsent:
         first, *others = choose_next(self.backlog, self._last_reply)
@@ -59,7 +59,7 @@ class Outbox:
             )
         if first.effective_urgency is Urgency.REPLY:
             self._last_reply = LastReply(self._now_ms + 5, first.is_near_game)
-        self._remove(find_obsolete(self.backlog))
+        self._remove(find_obsolete(self.backlog, now_ms=0))
         self._now_ms += 10
         return first
 

@@ -2,11 +2,14 @@
 
 import pytest
 
+from engine.game.message_order import find_obsolete
 from engine.game.messages import DailyFinished, Reminder
 from engine.game.settings import OFF, Setting
 from engine.service.core.chats import close_chat, reopen_chat
 from engine.service.core.context import Services
-from testbed.room import ANA, Room
+from engine.service.daily.groups import join_group
+from engine.store.outbox import read_backlog
+from testbed.room import ANA, Room, unsent
 from tests.engine.service.daily.playing import (
     Calendar,
     move_player,
@@ -97,3 +100,30 @@ async def test_no_reminder_comes_against_the_players_will(
     }[cause]()
     await chat.post("/start", message_id=500)
     assert not await is_reminded(chat, calendar, 0, "20:00")
+
+
+@on_both
+async def test_reminder_keeps_the_zone_that_the_menu_showed(chat: Room, calendar: Calendar) -> None:
+    zone = "America/Los_Angeles"
+    first, second = Room(chat.services, -1), Room(chat.services, -2)
+    await first.choose(Setting.ZONE, zone)
+    await second.choose(Setting.ZONE, "Europe/Lisbon")
+    await join_group(chat.services, first.location, ANA)
+    await chat.choose(Setting.DIGEST, "9")
+    calendar.go_to(0, "10:01")
+    await join_group(chat.services, second.location, ANA)
+    for day in range(2):
+        assert not await is_reminded(chat, calendar, day, "08:59", zone)
+        assert await is_reminded(chat, calendar, day, "09:00", zone)
+
+
+async def test_reminder_that_is_over_an_hour_late_is_neither_written_nor_sent(
+    chat: Room, calendar: Calendar
+) -> None:
+    await chat.choose(Setting.DIGEST, "18")
+    assert not await is_reminded(chat, calendar, 0, "19:01")
+    assert await is_reminded(chat, calendar, 1, "18:50")
+    reminder = (await unsent(chat.services))[-1]
+    backlog = await read_backlog(chat.services.database, [reminder.id])
+    assert find_obsolete(backlog, calendar.find_ms(1, "18:59")) == []
+    assert find_obsolete(backlog, calendar.find_ms(1, "19:01")) == [reminder]
