@@ -1,4 +1,4 @@
-"""Give each game night a row. The rounds and the breaks no longer store its end."""
+"""Give each game night a row, and keep each reminder in the time zone that it has now."""
 
 import time
 from typing import Any
@@ -19,6 +19,14 @@ GROUP BY rounds.night_id, chat_id, rounds.room_id
 ORDER BY ends_ms DESC
 """
 _SELECT_OPEN_ROUNDS = "SELECT * FROM rounds WHERE ended_ms IS NULL AND night_id IS NOT NULL"
+_PIN_REMINDERS = """
+UPDATE players SET reported_zone = coalesce((
+    SELECT time_zone FROM chats JOIN daily_members ON chat_id = chats.id
+    WHERE player_id = players.id AND is_zone_chosen ORDER BY opened_ms DESC LIMIT 1
+), 'UTC')
+WHERE chosen_zone IS NULL AND reported_zone IS NULL
+    AND tg_user_id IN (SELECT tg_chat_id FROM chats WHERE is_private AND digest_hour IS NOT NULL)
+"""
 
 
 def upgrade() -> None:
@@ -35,6 +43,7 @@ def upgrade() -> None:
     op.drop_table("breaks")
     op.drop_column("rounds", "night_ms")
     op.drop_column("rounds", "is_game_night")
+    op.execute(_PIN_REMINDERS)
     # Quotes within a JSON string are escaped, so these patterns match only keys.
     op.execute(
         sa.text(

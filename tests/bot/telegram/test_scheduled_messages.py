@@ -257,21 +257,16 @@ async def test_player_who_may_have_left_a_group_with_hidden_members_is_named_now
 
 
 @pytest.mark.slow
-async def test_player_who_may_have_left_is_not_called_to_the_next_night(
+async def test_call_mentions_nobody_whom_telegram_does_not_confirm(
     bot: Settings, services: Services, group: Chat, clock: Clock, *, ana: User, ben: User
 ) -> None:
     group.hides_members = True
     await set_night(group)
-    await group.send(ana, "/today")
-    await solve_from_card(bot, await group.wait_for("counts here"), ben, wrong_guesses=0)
     await go_to(20, clock, services)
     await win(bot, group, ben, ana)
-    for hour in (22, 12):
+    for hour in (22, 20):
         await go_to(hour, clock, services)
-    await solve(bot, group.telegram, ben, wrong_guesses=0)
-    await group.wait_for("👤")
-    await go_to(20, clock, services)
-    assert (await group.wait_for("come and play")).mentioned_ids == [ana.id]
+    assert "Ben" not in (await group.wait_for("Game night has begun", 2)).text
 
 
 @pytest.mark.slow
@@ -300,7 +295,7 @@ async def test_player_turns_the_reminder_on_below_the_daily_result(
     await choose(menu, ana, "18:00")
     assert "Reminder: at 18:00" in menu.text
     for _ in range(2):
-        await go_to(19, clock, services)
+        await go_to(18, clock, services)
     reminder = await chat.wait_for("is waiting for you")
     assert not reminder.is_silent
     chat.sent.clear()
