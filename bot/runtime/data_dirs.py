@@ -16,6 +16,7 @@ from platformdirs import user_state_path
 from bot.errors import ExitCode, ProgramError
 from bot.runtime.database import SQLITE_FILE, find_sqlite_bot_id
 from bot.settings import Settings
+from engine.store.sqlite import CorruptFileError
 
 
 async def claim_data_dir(settings: Settings, *, is_chosen: bool) -> None:
@@ -28,7 +29,7 @@ async def claim_data_dir(settings: Settings, *, is_chosen: bool) -> None:
     if link is None or settings.database_url is not None:
         return
     here = settings.data_dir.absolute()
-    if _has_game(link):
+    if os.access(link / SQLITE_FILE, os.R_OK):
         if is_chosen:
             return
         is_empty = not await find_sqlite_bot_id(here)
@@ -37,7 +38,7 @@ async def claim_data_dir(settings: Settings, *, is_chosen: bool) -> None:
     _save_link(link, here)
 
 
-def reject_stray_restore(settings: Settings) -> None:
+async def reject_stray_restore(settings: Settings) -> None:
     """Refuse the default data directory if a remembered one has been emptied for a restore.
 
     The wrong directory has no ``.env`` file, so without a token this checks every bot of this user.
@@ -52,7 +53,7 @@ def reject_stray_restore(settings: Settings) -> None:
     if here in remembered:
         return
     for folder in remembered:
-        if os.access(folder.parent, os.F_OK) and not _has_game(folder):
+        if os.access(folder.parent, os.F_OK) and not await _has_game(folder):
             raise ProgramError(_explain_restore(folder.parent, here.parent), ExitCode.USAGE)
 
 
@@ -63,12 +64,15 @@ async def remember_restore(settings: Settings) -> None:
     here = settings.data_dir.absolute()
     if tg_bot_id := await find_sqlite_bot_id(here):
         for link in _list_links(tg_bot_id):
-            if not _has_game(link):
+            if not await _has_game(link):
                 _save_link(link, here)
 
 
-def _has_game(folder: Path) -> bool:
-    return os.access(folder / SQLITE_FILE, os.R_OK)
+async def _has_game(folder: Path) -> bool:
+    """Return whether a bot has used the database in a directory. A damaged one has no game."""
+    with suppress(ProgramError, CorruptFileError):
+        return os.access(folder / SQLITE_FILE, os.R_OK) and bool(await find_sqlite_bot_id(folder))
+    return False
 
 
 def _save_link(link: Path, folder: Path) -> None:

@@ -10,6 +10,7 @@ import sqlite3
 import stat
 import subprocess
 import sys
+import threading
 from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import AsyncIterator
 from contextlib import closing
@@ -121,6 +122,21 @@ async def test_killed_restore_is_finished_by_the_next_one(
     await check_restore(program_server, target)
 
 
+@pytest.fixture
+def _thread_errors_restored(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(threading, "excepthook", threading.excepthook)
+
+
+@pytest.mark.usefixtures("_thread_errors_restored")
+def test_sigterm_in_the_last_step_of_the_event_loop_is_no_other_error() -> None:
+    async def main() -> None:
+        signal.raise_signal(signal.SIGTERM)
+
+    with pytest.raises(KeyboardInterrupt), clean_up_on_sigterm():
+        asyncio.run(main())
+
+
+@pytest.mark.usefixtures("_thread_errors_restored")
 def test_sigterm_stops_the_event_loop_without_failing_the_running_task() -> None:
     finished = []
 

@@ -160,7 +160,7 @@ async def test_name_of_an_ignored_user_who_never_guessed_stays_erased(
         await group.post("/ignore", replied_to=BEN)
     old_rows = await read_rows(services)
     if is_ignored_again:
-        await logged_room.post("/ignore", replied_to=VERA)
+        await logged_room.post("/ignore", replied_to=VERA._replace(name="Renamed"))
     await press_delete(logged_room, VERA)
     log = (tmp_path / LOG).read_text()
     assert bans.hash_account(VERA.tg_user_id) not in log
