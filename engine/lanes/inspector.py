@@ -62,9 +62,10 @@ class Inspector:
     def build_backlog_key(self, group: str) -> str:
         """Return the Redis key that stores when a group last had a backlog, as a `now_us` time.
 
-        The key is set when an enqueue leaves 50 or more jobs waiting, or when a group is resumed
-        with any jobs waiting. It expires after an hour. Use `read_keys` to fetch the keys for
-        several queues in one round trip.
+        The key is set when an enqueue leaves 50 or more jobs waiting. If any jobs are waiting, it
+        is also set when the group reaches a cap, is throttled by `Lanes.hold` or is resumed. It
+        expires after an hour. Use `read_keys` to fetch the keys for several queues in one round
+        trip.
         """
         return f"{self._prefix}g:{group}:backlog"
 

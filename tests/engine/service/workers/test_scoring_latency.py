@@ -2,15 +2,19 @@
 
 from copy import replace
 
+import pytest
+
 from bot.composition.services import open_services
 from bot.settings import load_settings
 from engine.game.model import Account
 from engine.service.core.context import Services
 from engine.service.core.queues.updates import group_of_chat
+from engine.service.operators.actions import set_room_limits
 from engine.service.play.intake import GuessIntake
 from engine.service.workers.scoring import score_guesses
 from engine.service.workers.timing import record_latencies
-from testbed.room import ANA, Room, score_all
+from testbed.room import ANA, OLGA, Room, score_all
+from testbed.waiting import wait_until
 from tests.support.services import PassTime, age_jobs, queue_updates
 
 
@@ -88,6 +92,35 @@ async def test_button_guess_delayed_by_update_flood_is_labeled_backlogged(
     await score_all(services)
     assert await count_timed(services, "60.0") == {"quiet": 0, "backlogged": 0}
     assert await count_timed(services) == {"quiet": 0, "backlogged": 1}
+
+
+@pytest.mark.parametrize(
+    ("limits", "sent", "expected"),
+    [
+        ({"ceiling": 2, "cap": 500, "player_cap": 10}, 6, {"quiet": 0, "backlogged": 6}),
+        ({"ceiling": 2}, 3, {"quiet": 0, "backlogged": 3}),
+        ({"ceiling": 2}, 2, {"quiet": 2, "backlogged": 0}),
+        ({"ceiling": 1}, 1, {"quiet": 1, "backlogged": 0}),
+        ({"player_cap": 3}, 7, {"quiet": 0, "backlogged": 6}),
+        ({"player_cap": 3}, 6, {"quiet": 6, "backlogged": 0}),
+        ({"cap": 4}, 5, {"quiet": 0, "backlogged": 4}),
+        ({"cap": 4}, 4, {"quiet": 4, "backlogged": 0}),
+    ],
+)
+async def test_room_is_backlogged_only_if_it_exceeds_its_own_limits(
+    room: Room, limits: dict[str, int], sent: int, expected: dict[str, int]
+) -> None:
+    services = room.services
+    await room.post("/newgame")
+    await set_room_limits(services, OLGA, (await room.round()).room_id, limits)
+    await send_guesses(room, sent)
+
+    async def is_drained() -> bool:
+        await score_all(services)
+        return not await services.guesses.count_jobs()
+
+    await wait_until(is_drained, "the guesses are scored")
+    assert await count_timed(services) == expected
 
 
 async def test_guesses_delayed_by_pause_are_labeled_backlogged(room: Room) -> None:
