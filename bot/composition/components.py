@@ -35,6 +35,7 @@ from bot.web.server import serve
 from engine.service.core.context import Services
 from engine.service.core.purge import Purger
 from engine.service.core.telemetry.heartbeat import ProcessEvent
+from engine.service.operators.floods import FloodRecorder
 from engine.service.play.intake import GuessIntake
 from engine.service.workers.pool import WorkerPool
 
@@ -108,6 +109,7 @@ class Components:
         self._updates = UpdateWorker(services, client, self._router, is_flooding)
         leaver = GroupLeaver(services, client.bot, self.inbox.blocklist)
         self.parts += [BotProfile(client.bot), self._updates, self.inbox.blocklist, leaver]
+        self.parts.append(FloodRecorder(services))
 
     async def add_monitoring(self) -> Health:
         """Add the alerts for the operator, and return the health checks of the added roles."""

@@ -5,8 +5,11 @@ from datetime import UTC, datetime
 from bot.texts.names import keep_visible
 from bot.texts.render import Renderer
 from engine.game.operations import PRIVATE_CHAT_TITLE, Values
+from engine.service.core.queues.limits import estimate_throttled_rate
 from engine.service.operators.activity import Activity, Totals
+from engine.service.operators.floods import Flood
 from engine.service.operators.overview import StrayTraffic
+from engine.service.operators.status import Rates
 
 
 def format_title(title: str, thread_id: int = 0) -> str:
@@ -30,13 +33,34 @@ def describe_jobs(guesses: int, updates: int) -> str:
 
 def describe_stray(stray: StrayTraffic) -> str:
     """Describe the traffic of a group outside its rooms."""
-    rates = stray.traffic
     title = f" (\u2068{format_title(stray.title)}\u2069)" if stray.title else ""
     return (
         f"{'Blocked chat' if stray.is_blocked else 'Chat'} {stray.tg_chat_id}{title} sends "
-        f"{rates.updates_per_minute:,} updates/min ({rates.dropped_per_minute:,} dropped) "
-        "that belong to no room."
+        f"{format_rates(stray.traffic)} that belong to no room."
     )
+
+
+def format_rates(rates: Rates) -> str:
+    """Format traffic, such as ``6,000 updates/min (1,200 dropped)``."""
+    return f"{rates.updates_per_minute:,} updates/min ({rates.dropped_per_minute:,} dropped)"
+
+
+def format_source(flood: Flood) -> str:
+    """Name the room or chat that a flood came from, without identifying a private chat."""
+    if flood.tg_chat_id is None:
+        return f"a private chat, {flood.room_id}" if flood.room_id else "a private chat"
+    if flood.room_id is None:
+        return f"chat {flood.tg_chat_id}, outside any room"
+    title = format_title(flood.title)
+    return f"“\u2068{title}\u2069”{format_topic(flood.thread_id)}, {flood.room_id}"
+
+
+def describe_throttle(ceiling: int) -> str:
+    """Say to which rate a ceiling throttles a room, or return an empty string if it doesn't."""
+    rate = estimate_throttled_rate(ceiling)
+    if rate is None:
+        return ""
+    return f"A ceiling of {ceiling} throttles a room to about {rate} guesses per second."
 
 
 def format_age(age_ms: int) -> str:

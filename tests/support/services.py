@@ -14,8 +14,10 @@ from engine.ids import UPDATE, PlayerId, RoomId
 from engine.lanes import NO_CAP, Job, Lanes, RedisClient, Submission
 from engine.service.core.context import Services
 from engine.service.core.queues.updates import group_of_chat
+from engine.service.core.telemetry.traffic import TrafficMeter
 from engine.service.operators import drains
 from engine.service.operators.cutoff import Cutoff
+from engine.service.operators.floods import FloodRecorder
 from engine.service.operators.status import get_room
 from testbed.room import OLGA, Room
 
@@ -72,6 +74,26 @@ async def report_process(
     services.heartbeat.record.roles = roles.split()
     services.heartbeat.record.pending_at_telegram = pending_at_telegram
     await services.heartbeat.beat()
+
+
+async def report_traffic(
+    services: Services, per_second: dict[int, int], *, is_dropped: bool = False
+) -> None:
+    """Write a heartbeat with these updates per second, by chat ID."""
+    meter = services.metrics.traffic = TrafficMeter()
+    counts = {(tg_chat_id, 0): rate * 10 for tg_chat_id, rate in per_second.items()}
+    meter.updates.update(counts)
+    if is_dropped:
+        meter.dropped.update(counts)
+    await services.heartbeat.write()
+
+
+async def record_flood(services: Services, tg_chat_id: int) -> None:
+    """Record a flood of 12,000 updates per minute, which has ended."""
+    recorder = FloodRecorder(services)
+    for per_second in ({tg_chat_id: 200}, {tg_chat_id: 200}, {}):
+        await report_traffic(services, per_second)
+        await recorder.record_peak()
 
 
 async def has_stopped(redis: RedisClient, node: int) -> bool:

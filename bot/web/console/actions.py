@@ -12,6 +12,7 @@ from engine.game.operations import ActionType, Operator
 from engine.ids import RoomId
 from engine.service.core import directory
 from engine.service.core.context import Services
+from engine.service.core.queues.limits import find_ceiling
 from engine.service.operators import actions, blocks, drains, overview, status
 from engine.service.operators.cutoff import Cutoff
 
@@ -101,6 +102,7 @@ async def run_action(services: Services, operator: Operator, form: ActionForm) -
     """
     count = 0
     updates = 0
+    ceiling = 0
     match form.action_type:
         case ActionType.PAUSE | ActionType.RESUME:
             is_paused = form.action_type is ActionType.PAUSE
@@ -118,6 +120,7 @@ async def run_action(services: Services, operator: Operator, form: ActionForm) -
             changes = _read_changes(form)
             for room in await _read_remaining_rooms(services, form.room_ids):
                 count += await actions.set_room_limits(services, operator, room.id, changes)
+            ceiling = await _read_lowest_ceiling(services, form.room_ids)
         case ActionType.DRAIN:
             rooms = await _read_remaining_rooms(services, form.room_ids)
             drain = drains.Drain(rooms, form.player_id, _read_cutoff(services, form))
@@ -125,7 +128,13 @@ async def run_action(services: Services, operator: Operator, form: ActionForm) -
         case ActionType.REDRIVE | ActionType.DELETE_DEAD as verb:
             cutoff = _read_cutoff(services, form)
             count = await actions.resolve_dead(services, operator, verb, form.room_ids, cutoff)
-    return ActionResult(done=form.action_type, count=count, updates=updates)
+    return ActionResult(done=form.action_type, count=count, updates=updates, ceiling=ceiling)
+
+
+async def _read_lowest_ceiling(services: Services, room_ids: Sequence[RoomId]) -> int:
+    default = services.guesses.queues[0].ceiling
+    rooms = await directory.read_rooms(services, room_ids)
+    return min((find_ceiling(room.limits, default) for room in rooms.values()), default=0)
 
 
 async def _read_remaining_rooms(services: Services, room_ids: Sequence[RoomId]) -> list[Room]:

@@ -93,11 +93,13 @@ class ActionResult(BaseModel):
     """What an action did, as query parameters of the page that follows it.
 
     ``count`` is the number of guesses or, for other actions, of rooms or groups that were changed.
+    ``ceiling`` is the lowest one among the rooms whose limits were set, and otherwise 0.
     """
 
     done: _RoomActionType | None = None
     count: NonNegativeInt = 0
     updates: NonNegativeInt = 0
+    ceiling: NonNegativeInt = 0
 
 
 def parse[M: BaseModel](model: type[M], values: Mapping[str, str]) -> M:

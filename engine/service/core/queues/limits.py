@@ -11,11 +11,13 @@ SCORING_BATCH: Final = 96
 Smaller batches let a flooded room fall behind, and larger ones increase quiet-room latency.
 """
 DEFAULT_CEILING: Final = 48
-"""Default limit on the in-flight guesses of a room.
+"""The default for the most guesses of one room that are being scored at a time.
 
 Other rooms may have to wait for the transaction that scores them. Half a batch nearly halves that
 delay, and costs little throughput. See docs/isolation.md#concurrency-limits.
 """
+_THROTTLED_BATCHES_PER_S: Final = 10
+"""The measured pace of a throttled room. See docs/isolation.md#concurrency-limits."""
 SCORING_JOBS_PER_CYCLE: Final = 2 * SCORING_BATCH
 """Guesses per round-robin cycle. A cycle spans two batches, each with half of the rooms."""
 
@@ -92,6 +94,11 @@ def find_ceiling(limits: Limits, default: int) -> int:
     batch size, and weights would have no effect.
     """
     return limits.ceiling or default * (limits.weight or 1)
+
+
+def estimate_throttled_rate(ceiling: int) -> int | None:
+    """Return about how many guesses per second a ceiling allows, or None if it doesn't throttle."""
+    return ceiling * _THROTTLED_BATCHES_PER_S if ceiling < DEFAULT_CEILING else None
 
 
 def is_throttled(ceiling: int, guess_count: int) -> bool:
