@@ -19,6 +19,8 @@ _MAX_P95_WITH_PARALLEL_ROOMS_MS: Final = 1_250
 """Latency limit with several backlogged rooms and enough workers to score them in parallel."""
 _MAX_P95_WITH_BUSY_WORKERS_MS: Final = 2_500
 """Latency limit when several backlogged rooms occupy every worker, or the single SQLite writer."""
+_ORDINARY_MARGIN_MS: Final = 1_000
+_ORDINARY_TURNS: Final = 2
 _MIN_PARALLEL_WORKERS: Final = 3
 _MAX_PARALLEL_ROOMS: Final = 20
 _MIN_ROOMS_TO_BEAT_FIFO: Final = 4
@@ -73,6 +75,18 @@ def choose_bound(spec: RunSpec, measured: Measurements) -> Bound:
     else:
         limit_ms = max(baseline_ms * _MAX_SLOWDOWN, _MIN_BOUND_MS)
     return Bound(spec.flood.percent, limit_ms, is_relative=True)
+
+
+def choose_ordinary_limit_ms(spec: RunSpec, measured: Measurements, bound: Bound) -> int:
+    """Return the limit on the p95 latency of ordinary players, given that of the quiet rooms.
+
+    They wait for one guess of each flooder, but never for a flooder's backlog.
+    """
+    turn_ms = 0.0
+    if spec.flood.sends in {"guesses", "taps"} and measured.flood.scored:
+        rate = min(measured.flood.scored / measured.flood_s, spec.throttled_rate)
+        turn_ms = spec.total_players / rate * 1000
+    return round(bound.limit_ms + _ORDINARY_MARGIN_MS + _ORDINARY_TURNS * turn_ms)
 
 
 def _must_score_in_parallel(spec: RunSpec) -> bool:

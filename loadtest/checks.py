@@ -29,13 +29,12 @@ _NO_READING: Final = Reading()
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """The result of one pass criterion or, if ``is_condition``, of one test precondition."""
+    """The result of one pass criterion or test precondition."""
 
     name: str
     status: Status
     detail: str
     reading: Reading = _NO_READING
-    is_condition: bool = False
 
     def describe(self) -> str:
         return f"[{self.status}] {self.name}: {self.detail}"
@@ -58,8 +57,7 @@ def decide(name: str, detail: str, reading: Reading, *, holds: bool) -> Check:
 
 
 def require(name: str, detail: str, reading: Reading, *, holds: bool) -> Check:
-    status = Status.PASS if holds else Status.INCONCLUSIVE
-    return Check(name, status, detail, reading, is_condition=True)
+    return Check(name, Status.PASS if holds else Status.INCONCLUSIVE, detail, reading)
 
 
 def all_hold(checks: Iterable[Check]) -> bool:

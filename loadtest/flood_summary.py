@@ -97,5 +97,4 @@ def summarize_responses(offered: int, responses: Sequence[Response]) -> Flood:
 def _summarize_latencies(latencies_ms: Sequence[float]) -> dict[str, int]:
     if not latencies_ms:
         return {}
-    percents = {"p50_ms": 50, "p95_ms": 95, "max_ms": 100}
-    return {name: round(percentile(latencies_ms, percent)) for name, percent in percents.items()}
+    return {"p95_ms": round(percentile(latencies_ms, 95)), "max_ms": round(max(latencies_ms))}

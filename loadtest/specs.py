@@ -35,7 +35,7 @@ _SPARE_SAMPLES: Final = 5
 """Quiet guesses near the start or end of a phase may count towards another phase."""
 _THROTTLED_BATCHES_PER_S: Final = 8
 """A throttled room waits 50 ms after each batch, and up to 50 ms for an idle process."""
-_OVERHEAD_S: Final = 25
+_OVERHEAD_S: Final = 20
 """The approximate startup and shutdown time of a run on two cores."""
 
 
@@ -109,11 +109,6 @@ class RunSpec:
         return choices
 
     @property
-    def labels(self) -> list[str]:
-        """The labels that distinguish runs of the same scenario and variant in titles and plots."""
-        return ["control run", *self.choices] if self.is_control else self.choices
-
-    @property
     def has_lowered_ceiling(self) -> bool:
         return self.ceiling is not None and self.ceiling < DEFAULT_CEILING
 
@@ -146,9 +141,8 @@ class RunSpec:
         if self.scenario == "backlog" or self.variant != "fair":
             variant = VARIANTS[self.variant].title
             title += f": {variant[0].lower()}{variant[1:]}"
-        if self.labels:
-            title += f" ({', '.join(self.labels)})"
-        return title
+        labels = ["control run", *self.choices] if self.is_control else self.choices
+        return f"{title} ({', '.join(labels)})" if labels else title
 
     @property
     def full_title(self) -> str:
@@ -207,6 +201,8 @@ class RunSpec:
 
     @property
     def baseline_s(self) -> float:
+        if self.scenario == "backlog":  # no limit derives from its baseline
+            return self.sampling_s
         return max(min(self.duration_s / 2, 60), 10, self.sampling_s)
 
     @property

@@ -22,7 +22,6 @@ def test_every_sent_guess_is_counted_as_scored_rejected_or_waiting() -> None:
         waiting=2,
         stored=2,
         garbled=1,
-        p50_ms=3_000,
         p95_ms=4_000,
         max_ms=4_000,
     )
@@ -36,7 +35,16 @@ def test_steady_throughput_excludes_the_initial_backlog_and_guesses_scored_too_l
 
 def test_miniapp_requests_without_response_are_counted_as_waiting() -> None:
     flood = summarize_responses(5, [Response(200, 30), Response(429, 1), Response(409, 1)])
-    assert flood.describe() == "1 of 5 processed, 2 rejected, 2 pending, p95 30 ms"
+    assert flood == Flood(5, scored=1, refused=2, waiting=2, stored=1, p95_ms=30, max_ms=30)
+
+
+def test_description_says_when_each_count_was_taken() -> None:
+    flood = Flood(3_000, scored=700, refused=59, waiting=2_241, stored=2_900)
+    assert flood.describe(flood_s=10) == (
+        "The flood sent 3,000 updates. When it ended, 700 were processed (70/s) and 2,241 pending. "
+        "After the queues had drained, 2,900 were stored and 59 rejected. "
+        "The other 41 never reached the bot."
+    )
 
 
 def test_miniapp_rejections_are_not_counted_as_load_generator_errors() -> None:

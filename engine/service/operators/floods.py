@@ -93,7 +93,7 @@ class FloodRecorder:
 
 
 async def read_biggest(services: Services, since_ms: int) -> Flood | None:
-    """Return the biggest flood since a Unix time in the last two days, or None if there was none."""
+    """Return the biggest flood since a Unix time of up to two days ago, or None without one."""
     hours = range(since_ms // HOUR_MS, services.clock.calendar_ms() // HOUR_MS + 1)
     keys = [redis_keys.OLD_FLOOD_PEAK, *map(redis_keys.flood_peak, hours)]
     peaks = [peak for peak in await _read_peaks(services, keys) if peak.at_ms >= since_ms]

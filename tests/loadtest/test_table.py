@@ -1,0 +1,58 @@
+"""Every load test ends with one table."""
+
+from dataclasses import replace
+
+import pytest
+
+from loadtest.measurements import Flood
+from loadtest.table import Row, list_rows
+from loadtest.verdict import judge
+from tests.loadtest.test_verdict import (
+    FLOOD,
+    list_specs,
+    measure,
+    ordinary_guesses,
+    overload,
+    run,
+)
+
+
+def test_single_run_follows_its_baseline() -> None:
+    result = run("guesses", flood=replace(FLOOD, stored=900), ordinary=ordinary_guesses(9, 340))
+    assert list_rows([result]) == [
+        Row("Without a flood", ["20 ms", "-", "-", "-"], "baseline"),
+        Row("Players type guesses", ["200 ms", "340 ms", "1,000 ms", "50%"], "pass"),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("line", "names"),
+    [
+        (
+            "backlog",
+            [
+                "One FIFO queue",
+                "Rooms take turns",
+                "Rooms take turns + player lanes",
+                "Rooms take turns + player lanes + ceiling",
+            ],
+        ),
+        ("guesses --ceiling 2 48", ["ceiling 2", "ceiling 48"]),
+        ("guesses --rate 50 100", ["rate 50", "rate 100"]),
+        ("guesses taps", ["guesses", "taps"]),
+        ("guesses --via polling webhook", ["polling", "webhook"]),
+    ],
+)
+def test_rows_are_named_by_what_sets_their_runs_apart(line: str, names: list[str]) -> None:
+    results = [judge(spec, measure(spec), []) for spec in list_specs(line)]
+    assert [row.name for row in list_rows(results)] == names
+
+
+def test_cells_show_what_a_percentile_leaves_out() -> None:
+    _, row = list_rows([run("overload", ordinary=ordinary_guesses(6), **overload())])
+    assert row.cells[:2] == ["9,000 ms\n1,000 ms after 4 s", "200 ms\n3 of 9 lost"]
+
+
+def test_values_that_need_access_to_the_database_are_blank_without_it() -> None:
+    _, row = list_rows([run("guesses", ordinary=None, flood=Flood(1_800))])
+    assert row.cells == ["200 ms", "-", "-", "-"]
