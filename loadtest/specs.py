@@ -35,6 +35,7 @@ _SPARE_SAMPLES: Final = 5
 """Quiet guesses near the start or end of a phase may count towards another phase."""
 _THROTTLED_BATCHES_PER_S: Final = 8
 """A throttled room waits 50 ms after each batch, and up to 50 ms for an idle process."""
+_CONTROL_BASELINE_S: Final = 2
 _OVERHEAD_S: Final = 20
 """The approximate startup and shutdown time of a run on two cores."""
 
@@ -202,7 +203,7 @@ class RunSpec:
     @property
     def baseline_s(self) -> float:
         if self.scenario == "backlog":  # no limit derives from its baseline
-            return self.sampling_s
+            return _CONTROL_BASELINE_S if self.is_control else self.sampling_s
         return max(min(self.duration_s / 2, 60), 10, self.sampling_s)
 
     @property
