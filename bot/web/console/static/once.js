@@ -10,6 +10,6 @@ addEventListener("pageshow", () => (isSubmitted = false));
 
 if (document.getElementById("result")) {
   const address = new URL(location);
-  for (const name of ["done", "count", "updates"]) address.searchParams.delete(name);
+  for (const name of ["done", "count", "updates", "ceiling"]) address.searchParams.delete(name);
   history.replaceState(null, "", address);
 }
