@@ -1,13 +1,17 @@
 """Every load test ends with one table."""
 
+import json
+import sys
 from dataclasses import replace
+from pathlib import Path
+from unittest.mock import Mock, patch
 
 import pytest
 
 from loadtest.measurements import Flood
 from loadtest.table import Row, list_rows
 from loadtest.verdict import judge
-from tests.loadtest.test_verdict import (
+from tests.loadtest.runs import (
     FLOOD,
     list_specs,
     measure,
@@ -46,6 +50,16 @@ def test_single_run_follows_its_baseline() -> None:
 def test_rows_are_named_by_what_sets_their_runs_apart(line: str, names: list[str]) -> None:
     results = [judge(spec, measure(spec), []) for spec in list_specs(line)]
     assert [row.name for row in list_rows(results)] == names
+
+
+def test_results_file_has_the_ordinary_players(tmp_path: Path) -> None:
+    with patch.dict(sys.modules, {"loadtest.plot": Mock()}):  # only `make flood` has Matplotlib
+        from loadtest.report import Report  # noqa: PLC0415 - as above
+    report = Report(tmp_path, planned=2)
+    report.add(run("guesses", ordinary=ordinary_guesses(8, 340)))
+    report.add(run("taps", ordinary=None))
+    runs = json.loads((tmp_path / "results.json").read_text())["runs"]
+    assert [each["ordinary"] for each in runs] == [{"sent": 9, "scored": 8, "p95_ms": 340}, None]
 
 
 def test_cells_show_what_a_percentile_leaves_out() -> None:
