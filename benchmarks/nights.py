@@ -1,7 +1,11 @@
-"""Measures quiet rooms while 1,000 groups play their nights and 10,000 reminders go out."""
+"""Measures quiet rooms while 1,000 groups play their nights and 10,000 reminders go out.
+
+To choose the number of groups, run ``python -m benchmarks.nights GROUPS``.
+"""
 
 import asyncio
 import random
+import sys
 import time
 from collections.abc import Iterator, Sequence
 from datetime import datetime
@@ -38,8 +42,9 @@ _GUESS_CHANCE: Final = 1 / 3
 _WIN_CHANCE: Final = 1 / 6
 
 
-def measure(*, is_quick: bool) -> Iterator[Figure]:
-    group_count = 10 if is_quick else 1_000
+def measure(*, is_quick: bool, group_count: int = 1_000) -> Iterator[Figure]:
+    if is_quick:
+        group_count = 10
     for database in ["SQLite"] if is_quick else ["SQLite", "PostgreSQL"]:
         print(f"\n{group_count:,} game nights on {database}:", flush=True)
         while read_local_time().minute >= 27:  # the last would be too late
@@ -124,3 +129,8 @@ async def _time_replies(title: str, groups: Sequence[Group], began_s: float) -> 
     guesses = select_since(began_s, (group.guesses for group in groups))
     await wait_for_replies(guesses, timeout_s=30)
     return Figure(f"quiet-room p95 latency, {title}", compute_percentile(guesses, 95).value_s, "s")
+
+
+if __name__ == "__main__":
+    for result in measure(is_quick=False, group_count=int(sys.argv[1])):
+        print(result)

@@ -75,6 +75,11 @@ def format_time(at_ms: int) -> str:
     return datetime.fromtimestamp(at_ms / 1_000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
 
 
+def format_minute(at_ms: int) -> str:
+    """Format a Unix time within a week of now, like ``Fri 20:00 UTC``."""
+    return datetime.fromtimestamp(at_ms / 1_000, UTC).strftime("%a %H:%M UTC")
+
+
 def format_count(count: int, singular: str, plural: str) -> str:
     """Format a count with its English noun, like ``1 room`` or ``1,200 rooms``."""
     return f"{count:,} {singular if count == 1 else plural}"

@@ -46,6 +46,7 @@ class Night(NamedTuple):
 
     @property
     def is_over(self) -> bool:
+        """Whether the night has been ended. That happens a little after ``ends_ms``."""
         return self.due_ms is None
 
     @property

@@ -45,6 +45,7 @@ def load_templates() -> Environment:
     templates.filters.update(
         age=operators.format_age,
         time=operators.format_time,
+        minute=operators.format_minute,
         chat_title=operators.format_title,
         topic=operators.format_topic,
         jobs=operators.describe_jobs,

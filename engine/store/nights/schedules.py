@@ -35,6 +35,11 @@ class Schedule(NamedTuple):
         starts_ms = self.time.find_next_ms(from_ms, self.time_zone)
         return starts_ms if starts_ms <= now_ms else None
 
+    def is_for(self, room: Room) -> bool:
+        """Return whether the nights take place in a room of this chat, unless its topic is gone."""
+        thread_id = self.thread_id if room.only_thread_id is None else room.only_thread_id
+        return not room.has_topics or room.thread_id == thread_id
+
     def find_next_ms(self, now_ms: int) -> int:
         """Return the time of the first night after ``now_ms``."""
         return self.time.find_next_ms(now_ms + 1, self.time_zone)
@@ -69,6 +74,13 @@ async def find(sql: Connection, chat_id: ChatId) -> Schedule | None:
     """Return the schedule of a group, or None if its game night is off."""
     row = (await sql.execute(_SELECT_OF_CHAT, {"chat_id": chat_id})).first()
     return None if row is None else _build_schedule(row)
+
+
+async def find_many(sql: Connection, chat_ids: Collection[ChatId]) -> dict[ChatId, Schedule]:
+    """Return the schedule of each of these groups whose game night is on."""
+    query = _SELECT.where(is_in(game_nights.c.chat_id, "ids"))
+    found = await sql.execute(query, {"ids": list(chat_ids)})
+    return {row.chat_id: _build_schedule(row) for row in found}
 
 
 async def describe_next(sql: Connection, chat_id: ChatId, now_ms: int) -> NextNight | None:

@@ -1,14 +1,13 @@
 """Plays one game night of twelve members in real time, with Telegram's rate limits.
 
-``python -m tests.bot.telegram.evening DIRECTORY`` waits for the next full hour in one of three time
-zones. It saves what a member sees on a phone at each result, and prints the evening.
+``python -m tests.bot.telegram.evening DIRECTORY [MINUTES]`` saves what a member sees on a small
+phone at each result, and prints the evening.
 """
 
 import asyncio
 import random
 import sys
 import time
-from datetime import datetime
 from pathlib import Path
 from typing import Final
 
@@ -20,17 +19,13 @@ from bot.settings import Settings
 from demo.casual_player import CasualPlayer
 from demo.chat import list_visible
 from engine.game.clues import mark_last
-from engine.game.days import HOUR_MS, load_zone
-from engine.game.nights import EVERY_DAY
 from testbed.browser import open_browser
 from testbed.fake_telegram import Chat, FakeTelegram, User
 from testbed.rounds import find_round_id, live_boards, read_round
-from tests.bot.telegram.guessing import open_menu
-from tests.bot.telegram.phone import BIG, show_chat
+from tests.bot.telegram.phone import SMALL, show_chat
 from tests.support.browser import fill_screens
 
 _NAMES: Final = "Ana Ben Mira Theo Kai Lina Omar Sam Noor Ivan Putri João"
-_ZONES: Final = ("UTC", "Asia/Kolkata", "Asia/Kathmandu")
 _THINKING_S: Final = 90
 """The mean time between two guesses of one member."""
 _LATE_S: Final = 600
@@ -66,19 +61,12 @@ async def watch(page: Page, group: Chat, directory: Path) -> None:
             if message.id in seen_ids or message.sender != group.telegram.bot or not is_news:
                 continue
             seen_ids.add(message.id)
-            print(f"\n[{time.strftime('%M:%S')}] {message.text}", flush=True)
-            await show_chat(page, list_visible(group)[-10:], group.owner, BIG)
+            sound = "silent" if message.is_silent else "rings"
+            print(f"\n[{time.strftime('%M:%S')}, {sound}] {message.text}", flush=True)
+            await show_chat(page, list_visible(group)[-10:], group.owner, SMALL)
             await page.screenshot(path=directory / f"{message.id:04}.png")
             if "Game night is over" in message.text:
                 return
-
-
-async def set_next_hour(group: Chat) -> None:
-    local = max((datetime.now(load_zone(name)) for name in _ZONES), key=lambda each: each.minute)
-    await group.send(group.owner, f"/settings {local.tzinfo}")
-    await group.wait_for("⚙️")
-    menu = await open_menu(group, group.owner)
-    await group.press(group.owner, menu, data=f"c:night:{EVERY_DAY}-{(local.hour + 1) % 24}")
 
 
 async def play_evening(settings: Settings, redis_url: str, stop: asyncio.Event) -> None:
@@ -96,8 +84,8 @@ async def play_evening(settings: Settings, redis_url: str, stop: asyncio.Event) 
         await group.set_status(telegram.bot, "member")
         await group.wait_for("Welcome")
         watching = asyncio.create_task(watch(await browser.new_page(), group, Path(sys.argv[1])))
-        await set_next_hour(group)
-        await group.wait_for("Who wins the most", timeout_ms=HOUR_MS)
+        await group.send(group.owner, " ".join(["/gamenight", *sys.argv[2:]]))
+        await group.wait_for("Who wins the most")
         async with asyncio.TaskGroup() as tasks:
             playing = [tasks.create_task(play(bot, group, each, 0)) for each in punctual]
             playing.append(tasks.create_task(play(bot, group, latecomer, _LATE_S)))
