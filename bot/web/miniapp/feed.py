@@ -8,7 +8,7 @@ import asyncio
 import json
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from functools import partial
 from typing import Any, Final
 from weakref import WeakValueDictionary
@@ -16,6 +16,7 @@ from weakref import WeakValueDictionary
 from async_lru import alru_cache
 
 from engine import redis_keys
+from engine.game.messages import NightView
 from engine.game.model import ListedGuess
 from engine.game.request_id import RequestId
 from engine.ids import PlayerId, RoomId, RoundId
@@ -31,6 +32,12 @@ from engine.service.play.miniapp_views import RoomView
 _MIN_INTERVAL_S: Final = 0.25
 _MAX_INTERVAL_S: Final = 2.0
 _RETRY_S: Final = 3.0
+_NIGHT_RELOAD_S: Final = 10
+"""The reload interval of a quiet room that shows a game night.
+
+No change is published when its result expires, or when a winner who hasn't guessed in the newest
+round is hidden or deleted.
+"""
 _KEEP_ALIVE_S: Final = 15
 _STREAM_S: Final = 3600
 """The lifetime of a stream. The client then reconnects."""
@@ -128,8 +135,13 @@ class _WatchedRoom:
 
 
 def _encode(view: RoomView) -> bytes:
-    # ``dataclasses.asdict`` deep-copies each guess, which is slower than loading it.
-    return json.dumps(view, separators=(",", ":"), default=vars).encode()
+    return json.dumps(view, separators=(",", ":"), default=_list_fields).encode()
+
+
+def _list_fields(view: object) -> dict[str, Any]:
+    if isinstance(view, NightView):  # it has slots
+        return asdict(view)
+    return vars(view)  # ``asdict`` deep-copies each guess, which is slower than loading it
 
 
 class RoomFeed:
@@ -283,7 +295,10 @@ class RoomFeed:
     async def _follow(self, room_id: RoomId, room: _WatchedRoom) -> None:
         """Reload a room after each change. Slow reads lengthen the interval."""
         while True:
-            await room.changed.wait()
+            if room.view and room.view.night:
+                await is_set_within(room.changed, _NIGHT_RELOAD_S)
+            else:
+                await room.changed.wait()
             room.changed.clear()
             began_at = time.monotonic()
             try:

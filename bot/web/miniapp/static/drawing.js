@@ -5,6 +5,7 @@ import { dailyHeading, drawDailyEnding } from "./daily.js";
 import { $, changeText, create, ignoreTaps } from "./elements.js";
 import { clearPanel, drawEnding, roundHeading } from "./ending.js";
 import { describeRow, legendElements, rulesElements } from "./marks.js";
+import { drawBreak, drawNight } from "./night.js";
 import { chooseColours, lettersOf, nameOf, paint } from "./players.js";
 import { speak } from "./speech.js";
 import { drawStage, layOutStage } from "./stage.js";
@@ -102,6 +103,7 @@ export function draw() {
   drawTitle();
   changeText($("headline"), headlineText(round));
   changeText($("pause"), pauseText());
+  drawNight();
   if (isDailyOver()) drawDailyEnding();
   else if (!round || round.state === "over") drawEnding();
   $("panel").ariaBusy = state.request?.kind === "round";
@@ -346,6 +348,7 @@ export function drawClock(leftMs) {
   const time = hasClock ? clockText(leftMs + 999) : "";
   changeText($("clock"), time);
   $("clock").classList.toggle("hot", !!time && round.state === "open" && leftMs <= 30_000);
+  drawBreak();
   if (!isDailyOver()) return;
   changeText($("headline"), headlineText(round));
   drawDailyEnding();

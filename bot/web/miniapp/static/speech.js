@@ -5,22 +5,29 @@ import { dailyHeading } from "./daily.js";
 import { $ } from "./elements.js";
 import { roundHeading, starsText } from "./ending.js";
 import { describeRow } from "./marks.js";
+import { breakText, nightSummaryText } from "./night.js";
 import { state } from "./state.js";
 import { pointsText, text } from "./texts.js";
 
 let previous = null; // the round state at the previous update
 
-/** Announce the end of the round, or a new leader, new marks and newly ruled-out emoji. */
+/** Announce the end of the round or a new leader, marks and ruled-out emoji, and game night. */
 export function announceChanges() {
   const { round } = state;
   if (!round) return;
   const before = previous;
   const now = collectFacts(round);
   previous = now;
-  if (before?.round !== round) return;
-  if (before.renameCount !== now.renameCount) speak(""); // it may name a player who is hidden now
-  if (before.isOver) return;
-  const sentences = now.isOver ? [endSentence(round)] : describeChanges(before, now);
+  if (!before) return;
+  if (before.round !== round) {
+    if (round.night && !now.isOver) speak(`${text("join")} ${now.night}`); // it came without a tap
+    return;
+  }
+  const hasNightChanged = before.night !== now.night;
+  // The last announcement may name a player who is hidden now.
+  if (before.renameCount !== now.renameCount || hasNightChanged) speak("");
+  const sentences = describeChanges(before, now);
+  if (hasNightChanged) sentences.push(now.night);
   if (sentences.length) speak(sentences.join(" "));
 }
 
@@ -32,10 +39,13 @@ function collectFacts(round) {
     ruledOut: round.ruledOut,
     renameCount: round.renameCount,
     isOver: round.state === "over",
+    night: nightSummaryText(round.night),
   };
 }
 
-function describeChanges(before, { round, best, marked, ruledOut }) {
+function describeChanges(before, { round, best, marked, ruledOut, isOver }) {
+  if (before.isOver) return [];
+  if (isOver) return [endSentence(round), breakText()].filter(Boolean);
   const hasNewMarks = marked !== before.marked;
   if (round.isDaily) return hasNewMarks ? [describeRow(round, marked)] : [];
   const sentences = [];

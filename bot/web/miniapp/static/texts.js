@@ -52,6 +52,10 @@ export function timeOfDayText(ms) {
   return date.toLocaleString(`${language}-u-nu-latn`, parts);
 }
 
+/** Format a Unix time in the device's time zone, without a day. */
+export const hourText = ms =>
+  new Date(ms).toLocaleString(`${language}-u-nu-latn`, { hour: "numeric", minute: "2-digit" });
+
 const weekdays = new Intl.DateTimeFormat(language, { weekday: "narrow", timeZone: "UTC" });
 
 /** The first letter of a weekday. Days are counted from 1970-01-01. */

@@ -61,6 +61,14 @@ async def post_buttons(room: Room, buttons: Sequence[int], account: Account = BE
     await wait_until(is_scored, "the guess is scored")
 
 
+async def win_rounds(room: Room, *winners: Account) -> None:
+    """Let each player win a round, starting with the open round if there is one."""
+    for winner in winners:
+        if await room.is_over():
+            await room.post("/newgame")
+        await post_buttons(room, await secret_buttons(room), winner)
+
+
 async def earn_marks(room: Room) -> list[int]:
     """Guess as Ben until a guess is marked. Return it: one correct, one misplaced, rest absent."""
     round_ = await room.round()
