@@ -1,4 +1,4 @@
-"""A player follows a game night without leaving the Mini App. The tests run its timer."""
+"""A player follows a game night without leaving the Mini App."""
 
 import re
 from collections.abc import Callable
@@ -10,6 +10,7 @@ from playwright.async_api import Browser, expect
 
 from bot.texts.translations import TRANSLATIONS
 from bot.web.miniapp import feed
+from engine import redis_keys
 from engine.game.model import Account
 from engine.game.nights import NIGHT_MS
 from engine.service.operators.actions import set_global_pause
@@ -101,6 +102,7 @@ async def test_break_says_what_comes_next_after_a_reload_and_in_pauses(
     await ana.page.reload()
     await expect(status).to_have_text(COUNTDOWN)
     await check_with_axe(ana.page)
+    await room.services.redis.set(redis_keys.WATERMARK, 0)  # pending updates delay the next round
     pass_time(BREAK_MS)
     await ana.page.reload()
     await expect(status).to_have_text("The next round starts in a moment.")
