@@ -108,10 +108,13 @@ async def test_break_says_what_comes_next_after_a_reload_and_in_pauses(
     await expect(status).to_have_text("The next round starts in a moment.")
     await room.post("/pause now")
     await expect(status).to_contain_text("no new round during the pause")
-    await room.post("/resume")
-    await expect(status).to_have_text("The next round starts in a moment.")
     await set_global_pause(room.services, OLGA, is_paused=True)
+    await room.post("/resume")
+    await ana.see("The bot's team has paused scoring.")
     await expect(status).to_contain_text("no new round during the pause")
+    await set_global_pause(room.services, OLGA, is_paused=False)
+    await run_due_nights(room.services)
+    await ana.see("Pick 4 emoji")
 
 
 @pytest.mark.slow
