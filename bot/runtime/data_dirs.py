@@ -38,7 +38,7 @@ async def claim_data_dir(settings: Settings, *, is_chosen: bool) -> None:
     _save_link(link, here)
 
 
-async def reject_stray_restore(settings: Settings) -> None:
+def reject_stray_restore(settings: Settings) -> None:
     """Refuse the default data directory if a remembered one has been emptied for a restore.
 
     The wrong directory has no ``.env`` file, so without a token this checks every bot of this user.
@@ -53,7 +53,7 @@ async def reject_stray_restore(settings: Settings) -> None:
     if here in remembered:
         return
     for folder in remembered:
-        if os.access(folder.parent, os.F_OK) and not await _has_game(folder):
+        if os.access(folder.parent, os.F_OK) and not os.access(folder / SQLITE_FILE, os.F_OK):
             raise ProgramError(_explain_restore(folder.parent, here.parent), ExitCode.USAGE)
 
 

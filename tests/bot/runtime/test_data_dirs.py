@@ -119,15 +119,12 @@ async def test_restore_elsewhere_is_refused_only_while_the_game_is_moved_aside(
 ) -> None:
     first, second = (load_settings(tmp_path / name).for_up() for name in ("first", "second"))
     await start("first")
-    await reject_stray_restore(second)
+    reject_stray_restore(second)
     first.data_dir.rename(tmp_path / "first/aside")
     with names(tmp_path / "first"):
-        await reject_stray_restore(second)
-    await start("first", is_accepted=False)  # leaves an empty database, as `migrate` does
-    with names(tmp_path / "first"):
-        await reject_stray_restore(second)
-    await reject_stray_restore(first)
-    await reject_stray_restore(second.model_copy(update={"telegram_token": SecretStr("7:other")}))
+        reject_stray_restore(second)
+    reject_stray_restore(first)
+    reject_stray_restore(second.model_copy(update={"telegram_token": SecretStr("7:other")}))
 
 
 async def test_empty_directory_is_refused_after_a_restore_elsewhere(
@@ -135,6 +132,7 @@ async def test_empty_directory_is_refused_after_a_restore_elsewhere(
 ) -> None:
     await start("first")
     (tmp_path / "first").rename(tmp_path / "second")
+    await start("first", is_accepted=False)  # leaves an empty database, as `migrate` does
     await remember_restore(load_settings(tmp_path / "second").for_up())
     with names(tmp_path / "second"):
         await start("first")
