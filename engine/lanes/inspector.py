@@ -63,7 +63,7 @@ class Inspector:
         """Return the Redis key that stores when a group last had a backlog, as a `now_us` time.
 
         The key is set when an enqueue leaves 50 or more jobs waiting. If any jobs are waiting, it
-        is also set when the group reaches a cap, is throttled by `Lanes.hold` or is resumed. It
+        is also set when the group reaches a cap, is marked by `Lanes.hold` or is resumed. It
         expires after an hour. Use `read_keys` to fetch the keys for several queues in one round
         trip.
         """

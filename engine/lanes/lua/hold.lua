@@ -1,7 +1,7 @@
 #!lua flags=allow-oom
 -- Prevents jobs in a group from being claimed for `hold_us`. Replaces any existing hold.
 --
--- Arguments: group, hold_us, is_throttle (1 if waiting jobs count as a backlog, otherwise 0)
+-- Arguments: group, hold_us, is_backlog (1 if waiting jobs count as a backlog, otherwise 0)
 -- Reply:     nil
 -- Writes:    held, g:<group>:backlog, state, ring, served, wake
 local group = ARGV[1]

@@ -97,9 +97,9 @@ async def test_button_guess_delayed_by_update_flood_is_labeled_backlogged(
 @pytest.mark.parametrize(
     ("limits", "sent", "expected"),
     [
-        ({"ceiling": 2, "cap": 500, "player_cap": 10}, 6, {"quiet": 0, "backlogged": 6}),
-        ({"ceiling": 2}, 3, {"quiet": 0, "backlogged": 3}),
-        ({"ceiling": 2}, 2, {"quiet": 2, "backlogged": 0}),
+        ({"ceiling": 2, "cap": 500, "player_cap": 10}, 20, {"quiet": 0, "backlogged": 20}),
+        ({"ceiling": 2}, 12, {"quiet": 0, "backlogged": 12}),
+        ({"ceiling": 2}, 11, {"quiet": 11, "backlogged": 0}),
         ({"ceiling": 1}, 1, {"quiet": 1, "backlogged": 0}),
         ({"player_cap": 3}, 7, {"quiet": 0, "backlogged": 6}),
         ({"player_cap": 3}, 6, {"quiet": 6, "backlogged": 0}),
