@@ -86,7 +86,9 @@ def choose_ordinary_limit_ms(spec: RunSpec, measured: Measurements, bound: Bound
     if spec.flood.sends in {"guesses", "taps"} and measured.flood.scored:
         rate = min(measured.flood.scored / measured.flood_s, spec.throttled_rate)
         turn_ms = spec.total_players / rate * 1000
-    return round(bound.limit_ms + _ORDINARY_MARGIN_MS + _ORDINARY_TURNS * turn_ms)
+    # Without a backlog, the rate is only that of the flood, and the flooders wait far less.
+    turns_ms = min(_ORDINARY_TURNS * turn_ms, measured.flood.p95_ms or 0)
+    return round(bound.limit_ms + _ORDINARY_MARGIN_MS + turns_ms)
 
 
 def _must_score_in_parallel(spec: RunSpec) -> bool:

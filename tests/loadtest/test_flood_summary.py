@@ -42,7 +42,7 @@ def test_description_says_when_each_count_was_taken() -> None:
     flood = Flood(3_000, scored=700, refused=59, waiting=2_241, stored=2_900)
     assert flood.describe(flood_s=10) == (
         "The flood sent 3,000 updates. When it ended, 700 were processed (70/s) and 2,241 pending. "
-        "After the queues had drained, 2,900 were stored and 59 rejected. "
+        "After the queues had drained, 2,900 were processed and 59 rejected. "
         "The other 41 never reached the bot."
     )
 
