@@ -10,6 +10,8 @@ revision = "0022"
 down_revision = "0021"
 
 _ID = sa.String(14).with_variant(sa.String(14, collation="C"), "postgresql")
+_ABANDONED_MS = 12 * 3_600_000
+"""A night that has been paused for this long is over. Nobody waits for its winner."""
 _SELECT_NIGHTS = """
 SELECT rounds.night_id AS id, chat_id, rounds.room_id, min(opened_ms) AS starts_ms,
     max(coalesce(ended_ms, opened_ms)) AS ends_ms
@@ -20,10 +22,10 @@ ORDER BY ends_ms DESC
 """
 _SELECT_OPEN_ROUNDS = "SELECT * FROM rounds WHERE ended_ms IS NULL AND night_id IS NOT NULL"
 _PIN_REMINDERS = """
-UPDATE players SET reported_zone = coalesce((
+UPDATE players SET reported_zone = (
     SELECT time_zone FROM chats JOIN daily_members ON chat_id = chats.id
     WHERE player_id = players.id AND is_zone_chosen ORDER BY opened_ms DESC LIMIT 1
-), 'UTC')
+)
 WHERE chosen_zone IS NULL AND reported_zone IS NULL
     AND tg_user_id IN (SELECT tg_chat_id FROM chats WHERE is_private AND digest_hour IS NOT NULL)
 """
@@ -96,10 +98,15 @@ def _find_running(sql: sa.Connection, now_ms: int) -> dict[str, dict[str, int]]:
     running = {}
     for break_ in sql.execute(sa.text("SELECT * FROM breaks")):
         paused_for_ms = max(0, now_ms - (break_.paused_ms or now_ms))
+        if paused_for_ms > _ABANDONED_MS:
+            continue
         ends_ms = break_.night_ends_ms + paused_for_ms
         running[break_.night_id] = {"ends_ms": ends_ms, "due_ms": min(break_.due_ms, ends_ms)}
     for round_ in sql.execute(sa.text(_SELECT_OPEN_ROUNDS)):
         if round_.deadline_ms is None:
+            paused_ms = round_.opened_ms + round_.total_paused_ms + round_.played_ms
+            if now_ms - paused_ms > _ABANDONED_MS:
+                continue
             ends_ms = now_ms + round_.night_ms - round_.played_ms
         elif round_.is_game_night:  # /endgame has moved the deadline, and ends the night too
             ends_ms = round_.deadline_ms

@@ -31,8 +31,9 @@ def samples(request: pytest.FixtureRequest) -> dict[str, Any]:
     first, _daily, second, *_ = rows["rounds"]
     (room,) = [each for each in rows["rooms"] if each["id"] == first["room_id"]]
     now_ms = time.time_ns() // 1_000_000
-    is_paused = request.param.startswith("paused")
-    opened_ms = now_ms - (300 if is_paused else 20) * MINUTE_MS
+    minutes_ago = {"paused": 300, "abandoned": 1_000}.get(request.param.split()[0], 20)
+    is_paused = minutes_ago > 20
+    opened_ms = now_ms - minutes_ago * MINUTE_MS
     room["paused_by_chat"] = is_paused
     night = {"is_game_night": True, "night_id": first["id"], "night_ms": 60 * MINUTE_MS}
     first |= night | {"opened_ms": opened_ms, "ended_ms": opened_ms + 1}
@@ -49,7 +50,10 @@ def samples(request: pytest.FixtureRequest) -> dict[str, Any]:
 
 @pytest.fixture
 def changes() -> list[str]:
-    return ["UPDATE chats SET digest_hour = 9 WHERE is_private"]
+    return [
+        "UPDATE chats SET digest_hour = 9 WHERE is_private",
+        "UPDATE chats SET is_zone_chosen = true, time_zone = 'Asia/Tokyo' WHERE NOT is_private",
+    ]
 
 
 @pytest.fixture
@@ -81,6 +85,17 @@ async def test_night_goes_on_and_the_next_one_calls_its_players(
     assert set(called) == {ANA, BEN}
 
 
+@pytest.mark.parametrize("samples", ["abandoned round", "abandoned break"], indirect=True)
+async def test_night_that_was_paused_long_ago_ends_without_a_word(
+    services: Services, pass_time: Callable[[int], None]
+) -> None:
+    room = Room(services, PAUSED_TG_CHAT_ID)
+    pass_time(LEFT_MS + MINUTE_MS)
+    for _ in range(2):
+        await run_nights(room)
+    assert not await room.messages(NightOver)
+
+
 @pytest.mark.parametrize("samples", ["round"], indirect=True)
 async def test_reminder_keeps_its_zone_when_a_group_changes_its_own(services: Services) -> None:
     await Room(services, PAUSED_TG_CHAT_ID).choose(Setting.ZONE, "Europe/Lisbon")
@@ -88,4 +103,4 @@ async def test_reminder_keeps_its_zone_when_a_group_changes_its_own(services: Se
         services, Room(services, BEN.tg_user_id, is_private=True).location
     )
     async with services.database.reading() as sql:
-        assert await leaderboards.read_time_zone(sql, private.chat_id) == "UTC"
+        assert await leaderboards.read_time_zone(sql, private.chat_id) == "Asia/Tokyo"
