@@ -31,7 +31,7 @@ from engine.service.daily import groups, rounds
 from engine.service.play import views
 from engine.service.play.nights.starting import start_now
 from engine.service.play.rejections import explain_rejection
-from engine.service.play.rounds import end_open_round, open_round
+from engine.service.play.rounds import catch_up, end_open_round, open_round
 from engine.service.play.seals import read_seals
 from engine.service.privacy import accept_deletion, offer_deletion, read_privacy_page
 
@@ -259,6 +259,7 @@ async def _gamenight(services: Services, request: Request, call: Invocation) -> 
     minutes = read_minutes(call.arguments) if call.words else NIGHT_MS // 60_000
     if minutes is None:
         raise RejectedError(Reason.BAD_NIGHT)
+    await catch_up(services, request)
     return await start_now(services, request, minutes)
 
 

@@ -17,6 +17,8 @@ MAX_MINUTES: Final = 180
 BREAK_MS: Final = 20_000
 """The time between two rounds."""
 _MIN_ROUND_MS: Final = 2 * 60_000
+_TIMER_LAG_MS: Final = 5_000
+"""How late a round may start. A break promises no round that this delay would cancel."""
 FINAL_ROWS: Final = 10
 """The length of the table at the end of a night."""
 MAX_CALLED: Final = 5
@@ -57,6 +59,10 @@ class Night(NamedTuple):
     def has_time_for_round(self, at_ms: int) -> bool:
         """Return whether the night may still start a round at a time."""
         return at_ms <= self.ends_ms - _MIN_ROUND_MS
+
+    def is_nearly_over(self, at_ms: int) -> bool:
+        """Return whether no round could follow a break that begins at a time."""
+        return not self.has_time_for_round(at_ms + BREAK_MS + _TIMER_LAG_MS)
 
     def cut_short(self, at_ms: int) -> Self:
         """Return the night with no further round, and an end no later than ``at_ms``."""

@@ -1,9 +1,17 @@
 """Starts a game night, at its scheduled hour or when an admin sends /gamenight."""
 
+import math
 from collections.abc import Collection
 from typing import Final
 
-from engine.game.messages import AdminAction, Message, NightWithoutTopic, Reason, RejectedError
+from engine.game.messages import (
+    AdminAction,
+    BoardUpdate,
+    Message,
+    NightWithoutTopic,
+    Reason,
+    RejectedError,
+)
 from engine.game.model import ChatLocation, Room, Round
 from engine.game.nights import MAX_MINUTES, MIN_MINUTES, NIGHT_MS, Night
 from engine.ids import NIGHT, ChatId, NightId
@@ -49,7 +57,8 @@ async def find_due_schedules(
 async def start_scheduled(services: Services, chat_id: ChatId) -> None:
     """Start or skip a due game night, and schedule the next one in the same transaction.
 
-    A night that is running already is extended instead.
+    A night that is running already is extended instead. If it can't be played, and the scheduled
+    one belongs to another topic, it ends first.
     """
     async with unit_of_work(services) as work:
         room = await _find_room(work, chat_id)
@@ -60,14 +69,28 @@ async def start_scheduled(services: Services, chat_id: ChatId) -> None:
         night = await records.lock_running(work.sql, chat_id)
         if night is not None and (night.room_id != room.id or night.ends_ms < work.now_ms):
             return  # the scheduler tries again, once the timer has ended that night
-        now_ms = work.calendar_ms
-        schedule = await schedules.schedule_next(work.sql, chat_id, now_ms)
-        if schedule is None or not schedule.find_start_ms(now_ms):
+        schedule = await schedules.lock(work.sql, chat_id)
+        if schedule is None or not schedule.find_start_ms(work.calendar_ms):
+            await schedules.schedule_next(work.sql, chat_id, work.calendar_ms)
             return
-        night = night or await _create(work, room, work.now_ms)
-        ends_ms = max(night.ends_ms, work.now_ms + NIGHT_MS)
-        night = night._replace(ends_ms=ends_ms, is_scheduled=True, is_announced=False)
-        await _begin_in_topic(work, room, night, running)
+        is_playable = not room.stops_timers and not room.is_outside_game_topic
+        if night is not None and not is_playable and not schedule.is_for(room):
+            await records.save(work.sql, night.cut_short(work.now_ms - 1))
+            return
+        await schedules.schedule_next(work.sql, chat_id, work.calendar_ms)
+        night = night or await _create(work, room, work.now_ms, work.now_ms)
+        night = await _extend(work, room, night, running)
+        await _begin_in_topic(work, room, night._replace(is_scheduled=True), running)
+
+
+async def _extend(work: UnitOfWork, room: Room, night: Night, running: Round | None) -> Night:
+    """Make a night, and the round that ends with it, last at least an hour from now."""
+    ends_ms = max(night.ends_ms, work.now_ms + NIGHT_MS)
+    if running is not None and running.deadline_ms == night.ends_ms:
+        minutes = running.minutes + math.ceil((ends_ms - night.ends_ms) / 60_000)
+        await rounds.update(work.sql, running.id, minutes=minutes, deadline_ms=ends_ms)
+        work.send(room, BoardUpdate())
+    return night._replace(ends_ms=ends_ms)
 
 
 async def _find_room(work: UnitOfWork, chat_id: ChatId) -> Room | None:
@@ -84,10 +107,10 @@ async def _lock(work: UnitOfWork, location: ChatLocation) -> tuple[Room, Round |
     return room, await lock_open_round(work.sql, room)
 
 
-async def _create(work: UnitOfWork, room: Room, starts_ms: int, duration_ms: int = 0) -> Night:
+async def _create(work: UnitOfWork, room: Room, starts_ms: int, ends_ms: int) -> Night:
     await records.delete_past(work.sql, room.chat_id)
     night_id = NightId(work.services.ids.mint(NIGHT))
-    return Night(night_id, room.chat_id, room.id, starts_ms, starts_ms + duration_ms, starts_ms)
+    return Night(night_id, room.chat_id, room.id, starts_ms, ends_ms, starts_ms)
 
 
 async def _begin_in_topic(
@@ -98,7 +121,8 @@ async def _begin_in_topic(
         return
     # The game topic has refused the call, and nobody may guess elsewhere.
     await records.save(work.sql, night._replace(due_ms=None))
-    work.send(room, NightWithoutTopic(await steps.count_night(work, room, was_idle=True)))
+    next_night = await steps.count_night(work, room, was_idle=True) if night.is_scheduled else None
+    work.send(room, NightWithoutTopic(next_night))
 
 
 async def start_now(services: Services, request: Request, minutes: int) -> Outcome:
@@ -118,7 +142,8 @@ async def start_now(services: Services, request: Request, minutes: int) -> Outco
         check_bans_and_topic(request, room.only_thread_id, bans=())
         if await records.lock_running(work.sql, room.chat_id):
             raise RejectedError(Reason.NIGHT_RUNNING)
-        night = await _create(work, room, request.time_ms(services.clock), minutes * 60_000)
+        ends_ms = work.now_ms + minutes * 60_000  # a late command gets its full time, like /newgame
+        night = await _create(work, room, request.time_ms(services.clock), ends_ms)
         if await steps.advance(work, room, night, running):
             return []
         return [AdminAction("night_waits")]

@@ -17,8 +17,6 @@ from engine.store.nights import records, schedules
 
 _BREAK_ROWS: Final = 3
 """A longer table would push the winner of the round off a small screen."""
-_TIMER_LAG_MS: Final = 5_000
-"""How late a round may start. A break promises no round that this delay would cancel."""
 
 
 class NightReport(NamedTuple):
@@ -60,7 +58,8 @@ async def _open_round(work: UnitOfWork, room: Room, night: Night) -> None:
     size = SIZES[settings.default_size] if settings and settings.default_size else None
     round_ = await draw_round(work, room, Choices(size, None, None, are_explicit=False))
     await add_night_round(work, room, night, round_)
-    if night.is_scheduled and room.channel_post_id:  # nobody reads the comments of an old post
+    is_called_now = night.is_scheduled and not night.is_announced
+    if is_called_now and room.channel_post_id:  # nobody reads the comments of an old post
         await rooms.update(work.sql, room.id, channel_post_id=None)
 
 
@@ -106,9 +105,7 @@ async def follow_round(work: UnitOfWork, room: Room, round_: Round, ended_ms: in
     if ended_ms == night.ends_ms:
         over = await end_night(work, room, night, round_.winner_id)
         return NightReport(over.tonight, over.next_night)
-    due_ms = work.now_ms + BREAK_MS
-    if not night.has_time_for_round(due_ms + _TIMER_LAG_MS):
-        due_ms = night.ends_ms
+    due_ms = night.ends_ms if night.is_nearly_over(work.now_ms) else work.now_ms + BREAK_MS
     night = night._replace(due_ms=due_ms)
     await records.save(work.sql, night)
     clock = work.services.clock

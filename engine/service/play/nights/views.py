@@ -58,7 +58,9 @@ async def explain_missing_round(services: Services, room: Room) -> Rejection:
     """Return the rejection for a room without a round. In a break, it says when the next starts."""
     async with services.database.reading() as sql:
         night = await find_in_room(sql, room)
-    if night is None or night.next_round_ms is None:
-        return Rejection(Reason.NO_ROUND)
-    break_ms = max(night.next_round_ms - services.clock.now_ms(), 1_000)
-    return Rejection(Reason.NIGHT_BREAK, break_ms=break_ms)
+    now_ms = services.clock.now_ms()
+    if night is not None and night.next_round_ms is not None:
+        return Rejection(Reason.NIGHT_BREAK, break_ms=max(night.next_round_ms - now_ms, 1_000))
+    if night is not None and night.is_nearly_over(now_ms):
+        return Rejection(Reason.NIGHT_NEARLY_OVER)
+    return Rejection(Reason.NO_ROUND)

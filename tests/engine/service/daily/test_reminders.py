@@ -7,7 +7,9 @@ from engine.game.messages import DailyFinished, Reminder
 from engine.game.settings import OFF, Setting
 from engine.service.core.chats import close_chat, reopen_chat
 from engine.service.core.context import Services
+from engine.service.core.directory import register_room
 from engine.service.daily.groups import join_group
+from engine.store.leaderboards import read_time_zone
 from engine.store.outbox import read_backlog
 from testbed.room import ANA, Room, unsent
 from tests.engine.service.daily.playing import (
@@ -127,3 +129,13 @@ async def test_reminder_that_is_over_an_hour_late_is_neither_written_nor_sent(
     backlog = await read_backlog(chat.services.database, [reminder.id])
     assert find_obsolete(backlog, calendar.find_ms(1, "18:59")) == []
     assert find_obsolete(backlog, calendar.find_ms(1, "19:01")) == [reminder]
+
+
+async def test_reminder_doesnt_tie_a_player_without_a_zone_to_utc(chat: Room) -> None:
+    group = Room(chat.services, -1)
+    await chat.choose(Setting.DIGEST, "9")
+    await group.choose(Setting.ZONE, "America/Los_Angeles")
+    await join_group(chat.services, group.location, ANA)
+    private = await register_room(chat.services, chat.location)
+    async with chat.services.database.reading() as sql:
+        assert await read_time_zone(sql, private.chat_id) == "America/Los_Angeles"

@@ -3,9 +3,19 @@
 import pytest
 import sqlalchemy as sa
 
-from engine.game.messages import AdminAction, NightCall, Reason, Rejection
+from engine.game.messages import (
+    AdminAction,
+    NightCall,
+    NightOver,
+    NightWithoutTopic,
+    Reason,
+    Rejection,
+)
 from engine.game.settings import ON, Setting
+from engine.service.core.addresses import record_refusal
 from engine.service.core.context import Services
+from engine.service.core.directory import register_room
+from engine.service.play.nights.starting import move_night
 from engine.store.tables import game_nights, nights
 from testbed.room import ANA, BEN, Room
 from tests.engine.service.daily.playing import Calendar, private_chat
@@ -78,3 +88,48 @@ async def test_nights_on_demand_leave_the_schedule_alone_and_keep_two_rows(
         await win(room, BEN)
         await stop_night(room)
     assert len(await read(nights)) == 2
+
+
+@on_both
+@pytest.mark.parametrize("obstacle", ["pause", "game topic"])
+async def test_night_that_cant_be_played_gives_way_to_the_scheduled_one_of_another_topic(
+    services: Services, calendar: Calendar, obstacle: str
+) -> None:
+    first, second = (Room(services, thread_id=each, has_topics=True) for each in (7, 8))
+    await second.choose(Setting.NIGHT, NIGHTLY)
+    calendar.go_to(0, "19:30")
+    await first.post("/gamenight")
+    await (first.post("/pause") if obstacle == "pause" else second.choose(Setting.TOPIC, ON))
+    calendar.go_to(0, "20:00")
+    await run_nights(second)
+    calendar.go_to(0, "20:01")
+    await run_nights(second)
+    assert await run_nights(second)
+    assert len(await first.messages(NightOver)) == 1
+
+
+async def test_late_command_gets_its_full_time(room: Room, calendar: Calendar) -> None:
+    request = room._build_request(ANA)._replace(sent_ms=room.services.clock.now_ms())
+    calendar.go_to(0, "11:30")
+    await room.run(request, "/gamenight")
+    assert (await room.round()).minutes == 60
+
+
+async def test_board_says_that_the_night_is_nearly_over(room: Room, calendar: Calendar) -> None:
+    await room.post("/gamenight 5")
+    calendar.go_to(0, "10:04")
+    await win(room, BEN)
+    await room.post("/board")
+    assert await read_reasons(room) == [Reason.NIGHT_NEARLY_OVER]
+
+
+async def test_refused_call_leaves_the_schedule_alone(services: Services) -> None:
+    room = Room(services, thread_id=7, has_topics=True)
+    await room.choose(Setting.TOPIC, ON)
+    await room.choose(Setting.NIGHT, NIGHTLY)
+    refused = await register_room(services, room.location)
+    await record_refusal(services, refused)
+    for _ in range(3):
+        await room.post("/gamenight")
+        await move_night(services, refused)
+    assert await room.messages(NightWithoutTopic) == [NightWithoutTopic(None)] * 3

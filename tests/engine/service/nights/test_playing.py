@@ -266,7 +266,8 @@ async def test_blind_hidden_and_deleted_players_win_no_night(
 async def test_night_that_is_paused_in_a_break_is_not_polled_and_says_so(night: Room) -> None:
     await win(night, BEN)
     await night.post("/pause")
-    assert (await night.messages(AdminAction))[-1].night_note == "pause_in_night"
+    notice = (await night.messages(AdminAction))[-1]
+    assert notice.night_notes == ("pause_in_night", "pause_stops_nights")
     await run_due_nights(night.services)
     assert not await run_due_nights(night.services)
     await night.post("/endgame")
@@ -438,16 +439,20 @@ async def test_round_that_outlasts_the_night_has_an_ordinary_result(
     assert over.week_leaders
 
 
+@pytest.mark.parametrize("is_in_break", [False, True])
 async def test_scheduled_night_joins_one_that_an_admin_has_started(
-    room: Room, calendar: Calendar
+    room: Room, calendar: Calendar, *, is_in_break: bool
 ) -> None:
     await room.choose(Setting.NIGHT, NIGHTLY)
     calendar.go_to(0, "19:30")
     await room.post("/gamenight")
     await win(room, BEN)
+    if not is_in_break:
+        await room.post("/newgame")
     calendar.go_to(0, "20:00")
     await run_nights(room)
-    assert [call.is_scheduled for call in await room.messages(NightCall)] == [False, True]
+    assert len(await room.messages(NightCall)) == 1
+    assert (await room.board()).is_game_night
     assert await read_end(room, calendar) == 60
     assert list_table((await win(room, BEN)).tonight) == [(1, "Ben", 2)]
 

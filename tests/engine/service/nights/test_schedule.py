@@ -241,7 +241,7 @@ async def test_only_an_endless_pause_says_that_it_stops_game_nights(room: Room) 
     await room.post("/resume")
     await room.choose(Setting.PAUSE, ON)
     pauses = [each for each in await room.messages(AdminAction) if each.says_paused]
-    assert [each.night_note for each in pauses] == [None, None, *["pause_stops_nights"] * 2]
+    assert [each.night_notes for each in pauses] == [(), (), *[("pause_stops_nights",)] * 2]
 
 
 async def test_group_is_told_once_of_a_new_time_zone_and_that_game_night_is_off(
