@@ -163,7 +163,7 @@ async def test_move_to_postgres_preserves_all_rows_guesses_updates_and_messages(
 
     assert (await codemojex("backup game.zip", **EMBEDDED)).error == ""
     done = await codemojex("restore game.zip")
-    assert (done.error, done.out.count("\n")) == ("", 1)
+    assert (done.error, done.out.count("\n")) == ("", 2)  # the destination and the result
 
     urls = {"redis_url": SecretStr(redis_url), "database_url": SecretStr(database_url)}
     settings = make_settings(telegram, calls_per_second=0, **urls)

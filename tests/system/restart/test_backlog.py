@@ -74,7 +74,7 @@ async def wait_for_guesses(services: Services, telegram: FakeTelegram, count: in
         return not telegram.updates and await count_rows(services, guesses) >= count
 
     await wait_until(lambda: not telegram.updates, "all is fetched", _TIMEOUT_MS, poll_ms=100)
-    await wait_until(are_scored, "all guesses are scored", 120_000, poll_ms=200)
+    await wait_until(are_scored, "all guesses are scored", _TIMEOUT_MS, poll_ms=200)
 
 
 async def read_scored(services: Services) -> Counter[tuple[str, ...]]:
@@ -204,7 +204,7 @@ async def test_50000_updates_of_every_kind_are_all_handled(
     async with run_bot():
         await wait_for_guesses(services, telegram, 40 * 50 * 7 + 10)
         for chat in chats:
-            await wait_until(lambda chat=chat: has_ended(chat), "the round ends", 120_000, 100)
+            await wait_until(lambda chat=chat: has_ended(chat), "the round ends", _TIMEOUT_MS, 100)
         private = telegram.private(ana)
         await private.send(ana, "/newgame")
         await private.wait_for("Round 1")

@@ -16,7 +16,6 @@ from engine.store import leaderboards
 from testbed.room import ANA, BEN, Room
 from tests.engine.service.nights.playing import NIGHTLY, finish_night, list_table, run_nights, win
 from tests.system.upgrade.record import PAUSED_TG_CHAT_ID, SAMPLES
-from tests.system.upgrade.test_upgrade import upgraded  # noqa: F401 - a fixture
 
 MINUTE_MS: Final = 60_000
 LEFT_MS: Final = 40 * MINUTE_MS
@@ -57,7 +56,7 @@ def changes() -> list[str]:
 
 
 @pytest.fixture
-def services(upgraded: Services) -> Services:  # noqa: F811 - the imported fixture
+def services(upgraded: Services) -> Services:
     return upgraded
 
 

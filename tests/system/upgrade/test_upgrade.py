@@ -1,16 +1,14 @@
 """This version can process work queued by earlier releases. See ``record.py``."""
 
 import json
-from collections.abc import AsyncIterator, Sequence
+import time
 from typing import Any, Final
 
 import pytest
 import sqlalchemy as sa
-from alembic import command
 from packaging.version import Version
 from pydantic import SecretStr
 
-from bot.composition.services import open_services
 from bot.runtime.installation import WrongBotError, check_installation
 from bot.settings import load_settings
 from engine import redis_keys
@@ -35,9 +33,7 @@ from engine.service.core.context import Services
 from engine.service.core.directory import register_room
 from engine.service.core.telemetry.heartbeat import read_processes, read_records
 from engine.service.workers.delivery import DeliveryWorker
-from engine.store.database import Database
 from engine.store.tables import chats, outbox_messages, rounds
-from migrations.run import _config, open_transaction
 from testbed.fake_telegram import FakeTelegram
 from testbed.room import ANA, Room, SilentMessenger, score_all, unsent
 from testbed.waiting import wait_until
@@ -61,37 +57,6 @@ on_sqlite: Final = pytest.mark.parametrize("database_url", ["sqlite"], indirect=
 @pytest.fixture(params=[*(pytest.param(it, marks=pytest.mark.slow) for it in _OLDER), _NEWEST])
 def samples(request: pytest.FixtureRequest) -> dict[str, Any]:
     return json.loads((SAMPLES / f"{request.param}.json").read_text())
-
-
-def _restore_rows(sql: sa.Connection, samples: dict[str, Any], changes: Sequence[str]) -> None:
-    command.upgrade(_config(sql), samples["revision"])
-    metadata = sa.MetaData()
-    for name, rows in samples["rows"].items():
-        if rows:
-            sql.execute(sa.Table(name, metadata, autoload_with=sql).insert(), rows)
-    for statement in changes:
-        sql.exec_driver_sql(statement)
-
-
-@pytest.fixture
-def changes() -> list[str]:
-    """Statements to run on the old rows before the upgrade."""
-    return []
-
-
-@pytest.fixture
-async def upgraded(
-    redis: Any, redis_url: str, database_url: str, samples: dict[str, Any], changes: list[str]
-) -> AsyncIterator[Services]:
-    database = Database(database_url)
-    async with open_transaction(database) as old:
-        await old.run_sync(_restore_rows, samples, changes)
-    await database.close()
-    for words in samples["redis"]:
-        await redis.execute_command(*words)
-    settings = load_settings()
-    async with open_services(settings, redis_url, database_url, is_migrating=True) as services:
-        yield services
 
 
 async def test_unsent_messages_from_previous_release_are_readable(
@@ -135,12 +100,15 @@ async def test_queued_work_drafts_and_pauses_survive_upgrade(
     assert (await paused.round()).guess_count == 1
 
 
-_NIGHT: Final = "UPDATE rounds SET is_game_night = true, minutes = 60 WHERE deadline_ms IS NULL"
+_NIGHT: Final = (
+    "UPDATE rounds SET is_game_night = true, minutes = 60, remaining_ms = 3540000, "  # noqa: S608
+    f"opened_ms = {time.time_ns() // 1_000_000 - 3_600_000} WHERE deadline_ms IS NULL"
+)
 _STOPPED: Final = "UPDATE rounds SET stopper_id = winner_id"
 
 
 @pytest.mark.parametrize("samples", ["0.24.0"], indirect=True)
-@pytest.mark.parametrize("changes", [[_NIGHT, _STOPPED]])
+@pytest.mark.parametrize("changes", [[_NIGHT, _STOPPED]], ids=["night"])
 async def test_upgrade_continues_a_game_night_and_starts_no_reminder(upgraded: Services) -> None:
     async with upgraded.database.reading() as sql:
         hours = await sql.execute(sa.select(chats.c.is_private, chats.c.digest_hour))
