@@ -1,6 +1,7 @@
 """A player follows a game night without leaving the Mini App."""
 
 import re
+import time
 from collections.abc import Callable
 from typing import Final
 
@@ -82,6 +83,20 @@ async def test_player_follows_a_night_to_its_winner_without_a_tap(
 
 
 @pytest.mark.slow
+async def test_result_stays_for_a_moment_if_the_break_is_skipped(
+    room: Room, ana: MiniAppPlayer
+) -> None:
+    await ana.page.clock.install()
+    await ana.page.clock.pause_at(time.time() + 60)
+    await win_rounds(room, BEN)
+    await see_table(ana, "1 Ben 1 win")
+    await room.post("/newgame")
+    await ana.see("The next round has begun. Join in!")
+    await ana.page.clock.run_for(4_000)
+    await expect(ana.page.locator("body")).to_have_attribute("data-state", "open")
+
+
+@pytest.mark.slow
 async def test_next_round_waits_until_the_help_is_closed(room: Room, ana: MiniAppPlayer) -> None:
     await win_rounds(room, BEN)
     await see_table(ana, "1 Ben 1 win")
@@ -122,10 +137,10 @@ async def test_break_says_what_comes_next_after_a_reload_and_in_pauses(
 async def test_night_ends_on_time_in_a_break_and_its_result_expires(
     room: Room, ana: MiniAppPlayer, pass_time: PassTime
 ) -> None:
-    pass_time(NIGHT_MS - BREAK_MS)
+    pass_time(NIGHT_MS - 120_000)
     await win_rounds(room, ANA)
     await ana.see("Game night is nearly over.")
-    pass_time(BREAK_MS + 60_000)
+    pass_time(180_000)
     await run_due_nights(room.services)
     await expect(ana.page.locator("#night-title")).to_have_text("🏆 You win the evening!")
     pass_time(NIGHT_RESULT_MS)
@@ -174,12 +189,13 @@ async def test_hidden_winner_who_missed_the_last_round_leaves_an_open_table(
 
 
 @pytest.mark.slow
-async def test_tie_of_twelve_lists_ten_names_as_text(room: Room, ana: MiniAppPlayer) -> None:
+async def test_tie_of_twelve_lists_eleven_names_as_text(room: Room, ana: MiniAppPlayer) -> None:
     names = [f"<i>{{name}}$& {number}" for number in range(12)]
     await win_rounds(room, *(Account(100 + number, name) for number, name in enumerate(names)))
     await room.post("/endgame")
     await ana.see("It's a tie")
-    await see_table(ana, *(f"1 {name} 1 win" for name in names[:10]), "and 2 more")
+    listed = [*names[:10], names[-1]]  # the winner of the round on screen is always listed
+    await see_table(ana, *(f"1 {name} 1 win" for name in listed), "and 1 more")
 
 
 @pytest.mark.slow
