@@ -6,7 +6,6 @@ from typing import Final
 
 from engine.game.messages import (
     AdminAction,
-    BoardUpdate,
     Message,
     NightWithoutTopic,
     Reason,
@@ -57,8 +56,7 @@ async def find_due_schedules(
 async def start_scheduled(services: Services, chat_id: ChatId) -> None:
     """Start or skip a due game night, and schedule the next one in the same transaction.
 
-    A night that is running already is extended instead. If it can't be played, and the scheduled
-    one belongs to another topic, it ends first.
+    A night that is running already is extended instead, unless it is stuck in another topic.
     """
     async with unit_of_work(services) as work:
         room = await _find_room(work, chat_id)
@@ -73,23 +71,29 @@ async def start_scheduled(services: Services, chat_id: ChatId) -> None:
         if schedule is None or not schedule.find_start_ms(work.calendar_ms):
             await schedules.schedule_next(work.sql, chat_id, work.calendar_ms)
             return
-        is_playable = not room.stops_timers and not room.is_outside_game_topic
-        if night is not None and not is_playable and not schedule.is_for(room):
+        if night is not None and _is_stuck(room) and not schedule.is_for(room):
             await records.save(work.sql, night.cut_short(work.now_ms - 1))
             return
         await schedules.schedule_next(work.sql, chat_id, work.calendar_ms)
         night = night or await _create(work, room, work.now_ms, work.now_ms)
-        night = await _extend(work, room, night, running)
+        night = await _extend(work, night, running)
+        if not room.stops_timers:  # the regular players expect their call
+            night = night._replace(is_announced=False)
         await _begin_in_topic(work, room, night._replace(is_scheduled=True), running)
 
 
-async def _extend(work: UnitOfWork, room: Room, night: Night, running: Round | None) -> Night:
+def _is_stuck(room: Room) -> bool:
+    """Return whether a topic can't play until an admin acts, although others may."""
+    has_endless_pause = room.own_pause is not None and room.own_pause.ends_ms is None
+    return has_endless_pause or room.paused_by_operator or room.is_outside_game_topic
+
+
+async def _extend(work: UnitOfWork, night: Night, running: Round | None) -> Night:
     """Make a night, and the round that ends with it, last at least an hour from now."""
     ends_ms = max(night.ends_ms, work.now_ms + NIGHT_MS)
     if running is not None and running.deadline_ms == night.ends_ms:
         minutes = running.minutes + math.ceil((ends_ms - night.ends_ms) / 60_000)
         await rounds.update(work.sql, running.id, minutes=minutes, deadline_ms=ends_ms)
-        work.send(room, BoardUpdate())
     return night._replace(ends_ms=ends_ms)
 
 

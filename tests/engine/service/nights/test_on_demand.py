@@ -108,6 +108,20 @@ async def test_night_that_cant_be_played_gives_way_to_the_scheduled_one_of_anoth
     assert len(await first.messages(NightOver)) == 1
 
 
+async def test_night_in_another_topic_outlasts_a_short_pause(
+    services: Services, calendar: Calendar
+) -> None:
+    first, second = (Room(services, thread_id=each, has_topics=True) for each in (7, 8))
+    await second.choose(Setting.NIGHT, NIGHTLY)
+    calendar.go_to(0, "19:58")
+    await first.post("/gamenight 3h")
+    await first.post("/pause 5m")
+    for time in ("20:00", "20:01"):
+        calendar.go_to(0, time)
+        assert not await run_nights(second)
+    assert not await first.messages(NightOver)
+
+
 async def test_late_command_gets_its_full_time(room: Room, calendar: Calendar) -> None:
     request = room._build_request(ANA)._replace(sent_ms=room.services.clock.now_ms())
     calendar.go_to(0, "11:30")

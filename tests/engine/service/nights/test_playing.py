@@ -451,7 +451,7 @@ async def test_scheduled_night_joins_one_that_an_admin_has_started(
         await room.post("/newgame")
     calendar.go_to(0, "20:00")
     await run_nights(room)
-    assert len(await room.messages(NightCall)) == 1
+    assert [call.is_scheduled for call in await room.messages(NightCall)] == [False, True]
     assert (await room.board()).is_game_night
     assert await read_end(room, calendar) == 60
     assert list_table((await win(room, BEN)).tonight) == [(1, "Ben", 2)]
