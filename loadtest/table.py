@@ -28,8 +28,11 @@ def list_rows(results: Sequence[Result]) -> list[Row]:
         return [before, _build_row(results[0].spec.title, results[0])]
     traits = [_list_traits(result.spec) for result in results]
     common = set(traits[0]).intersection(*traits)
-    names = [", ".join(trait for trait in each if trait not in common) for each in traits]
-    return list(map(_build_row, names, results, strict=True))
+    rows = []
+    for result, own_traits in zip(results, traits, strict=True):
+        name = ", ".join(trait for trait in own_traits if trait not in common)
+        rows.append(_build_row(name, result))
+    return rows
 
 
 def _list_traits(spec: RunSpec) -> list[str]:

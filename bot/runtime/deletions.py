@@ -38,7 +38,7 @@ async def repeat(services: Services, logged: DeletedRows) -> None:
 
 
 def warn_if_empty(file: Path, logged: DeletedRows) -> None:
-    """Explain after a restore that a missing log can't be told from one without deletions."""
+    """Warn after a restore if the log is missing or empty, because deleted players may be back."""
     if not any(logged):
         typer.echo(
             f"The deletion log {file} is missing or empty. If a player has sent /deleteme since "

@@ -42,4 +42,8 @@ async def read_nights(services: Services, room_ids: Collection[RoomId]) -> dict[
 async def add_nights(services: Services, statuses: Sequence[RoomStatus]) -> list[RoomStatus]:
     """Return the statuses with their ``night`` and ``next_night_ms``."""
     nights = await read_nights(services, [status.id for status in statuses])
-    return [replace(it, **nights[it.id]._asdict()) if it.id in nights else it for it in statuses]
+    completed = []
+    for status in statuses:
+        night, next_night_ms = nights.get(status.id, RoomNight(None, None))
+        completed.append(replace(status, night=night, next_night_ms=next_night_ms))
+    return completed

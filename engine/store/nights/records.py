@@ -37,6 +37,12 @@ async def find_running(sql: Connection, chat_ids: Collection[ChatId]) -> dict[Ch
     return {row.chat_id: Night._make(row) for row in found}
 
 
+async def find_running_in(sql: Connection, chat_id: ChatId) -> Night | None:
+    """Return the running night of one chat, if it has one."""
+    running = await find_running(sql, [chat_id])
+    return running.get(chat_id)
+
+
 async def lock_running(sql: Connection, chat_id: ChatId) -> Night | None:
     """Lock and return the running night of a chat, if it has one."""
     row = (await sql.execute(_LOCK_RUNNING, {"chat_ids": [chat_id]})).first()

@@ -72,10 +72,12 @@ async def start_scheduled(services: Services, chat_id: ChatId) -> None:
             await schedules.schedule_next(work.sql, chat_id, work.calendar_ms)
             return
         if night is not None and _is_stuck(room) and not schedule.is_for(room):
+            # With an end in the past, the check above waits until the timer has ended this night.
             await records.save(work.sql, night.cut_short(work.now_ms - 1))
             return
         await schedules.schedule_next(work.sql, chat_id, work.calendar_ms)
-        night = night or await _create(work, room, work.now_ms, work.now_ms)
+        if night is None:
+            night = await _create(work, room, starts_ms=work.now_ms, ends_ms=work.now_ms)
         night = await _extend(work, night, running)
         if not room.stops_timers:  # the regular players expect their call
             night = night._replace(is_announced=False)
@@ -98,7 +100,7 @@ async def _extend(work: UnitOfWork, night: Night, running: Round | None) -> Nigh
 
 
 async def _find_room(work: UnitOfWork, chat_id: ChatId) -> Room | None:
-    if night := (await records.find_running(work.sql, [chat_id])).get(chat_id):
+    if night := await records.find_running_in(work.sql, chat_id):
         return await rooms.get(work.sql, night.room_id)
     schedule = await schedules.find(work.sql, chat_id)
     return await addresses.find_room(work, chat_id, schedule.thread_id) if schedule else None
@@ -125,7 +127,9 @@ async def _begin_in_topic(
         return
     # The game topic has refused the call, and nobody may guess elsewhere.
     await records.save(work.sql, night._replace(due_ms=None))
-    next_night = await steps.count_night(work, room, was_idle=True) if night.is_scheduled else None
+    next_night = None
+    if night.is_scheduled:
+        next_night = await steps.count_night(work, room, was_idle=True)
     work.send(room, NightWithoutTopic(next_night))
 
 

@@ -21,7 +21,8 @@ async def read_view(
     """Read a night, with the top ``row_count`` rows of its table and the row of ``winner_id``."""
     wins = await results.list_wins(sql, night)
     counts = [each.rounds for each in wins]
-    shown = wins[:row_count] + [each for each in wins[row_count:] if each.player_id == winner_id]
+    leaders, others = wins[:row_count], wins[row_count:]
+    shown = leaders + [each for each in others if each.player_id == winner_id]
     table = tuple(
         NightWinner(counts.index(count) + 1, name, count, player_id=player_id)
         for player_id, name, count in shown
@@ -40,7 +41,7 @@ async def read_view(
 
 async def find_in_room(sql: Connection, room: Room) -> Night | None:
     """Return the night that is running in a room, without locking it."""
-    night = (await records.find_running(sql, [room.chat_id])).get(room.chat_id)
+    night = await records.find_running_in(sql, room.chat_id)
     return night if night and night.room_id == room.id else None
 
 
