@@ -20,7 +20,7 @@ from engine.retries import call_with_retries, summarize_error, warn_once_a_minut
 from engine.service.core import directory, errors
 from engine.service.core.context import Services
 from engine.service.workers.messenger import Messenger
-from engine.store import outbox
+from engine.store import deliveries, outbox
 
 _HANDOVER: Final = TypeAdapter(
     tuple[RoomId, BoardMessage | None, BoardMessage | None],
@@ -50,7 +50,7 @@ class Receipts:
         If the database write fails twice, the receipt is handed over, so that the next worker
         doesn't resend the messages. If Redis is also unavailable, this keeps retrying.
         """
-        receipt = outbox.Receipt(room, board, messages, self._services.clock.now_ms())
+        receipt = deliveries.Receipt(room, board, messages, self._services.clock.now_ms())
         with suppress(Exception):  # the second attempt handles the error
             return await self._save(receipt)
         return await _retry(partial(self._save_or_hand_over, receipt))
@@ -65,7 +65,7 @@ class Receipts:
             if receipt := await _read_handover(self._services, payload, message_ids):
                 await self._save(receipt)
 
-    async def _save_or_hand_over(self, receipt: outbox.Receipt) -> Messages:
+    async def _save_or_hand_over(self, receipt: deliveries.Receipt) -> Messages:
         try:
             return await self._save(receipt)
         except Exception as error:
@@ -75,16 +75,16 @@ class Receipts:
         await _leave_handover(self._services, receipt)
         return []
 
-    async def _save(self, receipt: outbox.Receipt) -> Messages:
+    async def _save(self, receipt: deliveries.Receipt) -> Messages:
         room, board, messages, _ = receipt
-        is_recorded = await self._services.database.write_batched(outbox.record_deliveries, receipt)
-        if board != room.board:
+        is_recorded = await deliveries.record(self._services.database, receipt)
+        if receipt.swaps_board:
             finish = self._messenger.finish_board_swap
             await _retry(partial(finish, room, board, is_recorded=is_recorded))
         return messages if is_recorded else []
 
 
-async def _leave_handover(services: Services, receipt: outbox.Receipt) -> None:
+async def _leave_handover(services: Services, receipt: deliveries.Receipt) -> None:
     room = receipt.room
     payload = _HANDOVER.dump_json((room.id, room.board, receipt.board), by_alias=True)
     message_ids = [message.id for message in receipt.messages]
@@ -93,7 +93,7 @@ async def _leave_handover(services: Services, receipt: outbox.Receipt) -> None:
 
 async def _read_handover(
     services: Services, payload: bytes, message_ids: Sequence[MessageId]
-) -> outbox.Receipt | None:
+) -> deliveries.Receipt | None:
     """Rebuild the receipt that ``_leave_handover`` saved. Return None if the room was deleted."""
     room_id, old_board, board = _HANDOVER.validate_json(payload)
     rooms = await directory.read_rooms(services, [room_id])
@@ -104,4 +104,4 @@ async def _read_handover(
         room = room._replace(board_message_id=old_board.id, board_round_id=old_board.round_id)
     backlog = await outbox.read_backlog(services.database, message_ids)
     messages = [each.message for each in backlog]
-    return outbox.Receipt(room, board, messages, services.clock.now_ms())
+    return deliveries.Receipt(room, board, messages, services.clock.now_ms())
