@@ -14,7 +14,7 @@ from engine.game.messages import OutgoingMessage
 from engine.game.model import BoardMessage, Room
 from engine.store.database import Database
 from engine.store.outbox import delete_messages
-from engine.store.statements import Connection
+from engine.store.statements import Connection, is_among
 from engine.store.tables import ID, outbox_messages, rooms, rounds
 
 
@@ -108,13 +108,8 @@ def _is_unlocked(
 ) -> sa.ColumnElement[bool]:
     """Lock the rows with these IDs that nobody else has locked, and match them."""
     own = table.alias()
-    free = sa.select(own.c.id).where(own.c.id == _any_of(ids))
-    return table.c.id == _any_of(free.with_for_update(skip_locked=True, key_share=key_share))
-
-
-def _any_of(ids: sa.Select[Any]) -> sa.CollectionAggregate[bool]:
-    """Unlike IN, this makes no join, so the plan always looks the IDs up in the index."""
-    return sa.any_(sa.func.array(ids.correlate(None).scalar_subquery()))
+    free = sa.select(own.c.id).where(is_among(own.c.id, ids.correlate(None)))
+    return is_among(table.c.id, free.with_for_update(skip_locked=True, key_share=key_share))
 
 
 def _build_record_unlocked() -> sa.Select[Any]:
@@ -139,7 +134,7 @@ def _build_record_unlocked() -> sa.Select[Any]:
     swapped = sa.select(swap.returning(receipts.c.number).cte("swapped"))
 
     message_ids = sa.select(sa.func.unnest(receipts.c.message_ids)).where(
-        ~receipts.c.swaps_board | (receipts.c.number == _any_of(swapped))
+        ~receipts.c.swaps_board | is_among(receipts.c.number, swapped)
     )
     deletion = sa.delete(outbox_messages).where(
         _is_unlocked(outbox_messages, message_ids, key_share=False)

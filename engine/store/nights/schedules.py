@@ -52,12 +52,14 @@ _SELECT: Final = sa.select(
 ).join(chats)
 _SELECT_OF_CHAT: Final = _SELECT.where(game_nights.c.chat_id == sa.bindparam("chat_id"))
 _LOCK: Final = _SELECT_OF_CHAT.with_for_update(of=game_nights)
-_IS_DUE: Final = (game_nights.c.due_ms <= sa.bindparam("now_ms")) | (
-    game_nights.c.due_ms > sa.bindparam("horizon_ms")
-)
+_SELECT_UNSKIPPED: Final = _SELECT.where(~is_in(game_nights.c.chat_id, "skipped_ids"))
+# With OR instead of UNION ALL, PostgreSQL would read all schedules.
 _SELECT_DUE: Final = (
-    _SELECT.where(_IS_DUE, ~is_in(game_nights.c.chat_id, "skipped_ids"))
-    .order_by(game_nights.c.due_ms)
+    sa.union_all(
+        _SELECT_UNSKIPPED.where(game_nights.c.due_ms <= sa.bindparam("now_ms")),
+        _SELECT_UNSKIPPED.where(game_nights.c.due_ms > sa.bindparam("horizon_ms")),
+    )
+    .order_by("due_ms")
     .limit(sa.bindparam("limit", type_=sa.Integer))
 )
 _UPDATE: Final = sa.update(game_nights).where(game_nights.c.chat_id == sa.bindparam("of_chat"))
