@@ -46,7 +46,7 @@ async def record(database: Database, receipt: Receipt) -> bool:
     return is_recorded
 
 
-_SWAP_FIELDS: Final = {
+_SWAP_FIELDS: Final[dict[str, sa.types.TypeEngine[Any]]] = {
     "room_id": ID,
     "old_message_id": sa.BigInteger(),
     "new_message_id": sa.BigInteger(),

@@ -8,22 +8,28 @@ import sqlalchemy as sa
 from engine.game.model import NO_NAME, Ban
 from engine.ids import PlayerId, RoundId
 from engine.store.bans import hash_account
-from engine.store.statements import Connection, is_in
+from engine.store.statements import Connection, is_in, look_up
 from engine.store.tables import bans, players, rooms, rounds, standings
 
 
-def select_bans_of_round(round_id: sa.ColumnElement[str]) -> sa.Select[tuple[str, str, int]]:
-    """Build a query for the bans in the chat of a round. Without any, no name needs hiding."""
+def _select_bans_of_round(round_id: sa.ColumnElement[str]) -> sa.Select[tuple[str, str, int]]:
     own_rounds = rounds.alias()  # so that the query can be nested in one that reads rounds
     return (
         sa.select(bans.c.account_hash, bans.c.reason, bans.c.since_ms)
-        .join(rooms, rooms.c.chat_id == bans.c.chat_id)
-        .join(own_rounds, own_rounds.c.room_id == rooms.c.id)
+        .join(rooms, look_up(bans.c.chat_id, rooms.c.chat_id))
+        .join(own_rounds, look_up(rooms.c.id, own_rounds.c.room_id))
         .where(own_rounds.c.id == round_id)
     )
 
 
-_BANS: Final = select_bans_of_round(sa.bindparam("round_id"))
+def has_bans(round_id: sa.ColumnElement[str]) -> sa.Label[bool]:
+    """Build the column ``has_bans`` for the chat of a round. Without bans, no name needs hiding."""
+    bans_of_round = _select_bans_of_round(round_id).with_only_columns(bans.c.reason)
+    first = bans_of_round.limit(1).scalar_subquery()  # for EXISTS, PostgreSQL may hash all bans
+    return first.is_not(None).label("has_bans")
+
+
+_BANS: Final = _select_bans_of_round(sa.bindparam("round_id"))
 _LAST_SEQ: Final = sa.select(standings.c.last_seq).where(
     standings.c.round_id == sa.bindparam("round_id"), standings.c.player_id == players.c.id
 )
@@ -32,7 +38,7 @@ _SELECT_PLAYERS: Final = sa.select(
     players.c.tg_user_id,
     players.c.name,
     _LAST_SEQ.label("last_seq"),
-    _BANS.exists().label("has_bans"),
+    has_bans(sa.bindparam("round_id")),
 ).where(is_in(players.c.id, "player_ids"))
 _SELECT_BANS: Final = _BANS.where(is_in(bans.c.account_hash, "hashes"))
 

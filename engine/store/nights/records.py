@@ -14,7 +14,7 @@ from engine.store.statements import Connection, insert_rows, is_in, replace_conf
 from engine.store.tables import nights, rounds, standings
 
 _IS_RUNNING: Final = nights.c.due_ms.is_not(None)
-_SELECT: Final = sa.select(nights).where(nights.c.id == sa.bindparam("id"))
+_SELECT: Final = sa.select(nights).where(is_in(nights.c.id, "ids"))
 _SELECT_RUNNING: Final = sa.select(nights).where(is_in(nights.c.chat_id, "chat_ids"), _IS_RUNNING)
 _LOCK_RUNNING: Final = _SELECT_RUNNING.with_for_update()
 _SELECT_DUE: Final = (
@@ -27,8 +27,15 @@ _SELECT_DUE: Final = (
 
 async def find(sql: Connection, night_id: NightId) -> Night | None:
     """Return a night, or None if it has been deleted."""
-    row = (await sql.execute(_SELECT, {"id": night_id})).first()
-    return None if row is None else Night._make(row)
+    (night,) = await find_each(sql, [night_id])
+    return night
+
+
+async def find_each(sql: Connection, night_ids: list[NightId]) -> list[Night | None]:
+    """Like ``find``, for a batch of ``Database.read_batched``."""
+    found = await sql.execute(_SELECT, {"ids": night_ids})
+    by_id = {row.id: Night._make(row) for row in found}
+    return [by_id.get(night_id) for night_id in night_ids]
 
 
 async def find_running(sql: Connection, chat_ids: Collection[ChatId]) -> dict[ChatId, Night]:
