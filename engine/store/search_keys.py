@@ -25,10 +25,15 @@ _LATIN_WORD: Final = regex.compile(r"[\p{Latin}\p{ASCII}]+")
 
 
 def build_key(title: str) -> str:
-    """Return a normalized title in its own script, followed by its ASCII form if that differs."""
+    """Return a normalized title in its own script, followed by its ASCII forms if they differ.
+
+    The title is transliterated both without and with its marks, because a mark can change a sound:
+    ``Чай`` becomes ``chai`` and ``chay``.
+    """
     plain = _strip(title)
-    without_emoji = _EMOJI.sub("", plain)  # they would be replaced by their English names
-    return " ".join(dict.fromkeys([_fold(plain), _transliterate(without_emoji)]))
+    marked = _EMOJI.sub(_spell_emoji, unicodedata.normalize("NFKC", title))
+    spellings = [_fold(plain), _transliterate(_EMOJI.sub("", plain)), _transliterate(marked)]
+    return " ".join(dict.fromkeys(spellings))
 
 
 def list_spellings(word: str) -> list[str]:
@@ -47,6 +52,12 @@ def _strip(text: str) -> str:
     """Drop styling, marks, apostrophes and invisible characters."""
     decomposed = unicodedata.normalize("NFKD", text.translate(_PUNCTUATION))
     return _IGNORED.sub("", decomposed).translate(_PUNCTUATION)
+
+
+def _spell_emoji(emoji: regex.Match[str]) -> str:
+    """Return the letters that an emoji shows. Other emoji would become names such as ``:cat:``."""
+    spelling = anyascii(emoji[0])
+    return "" if spelling.startswith(":") else spelling
 
 
 def _transliterate(text: str) -> str:

@@ -196,3 +196,17 @@ async def test_migration_makes_titles_searchable_and_names_unknown_groups(
         rows = await old.execute(text("SELECT title, search_key FROM chats ORDER BY id"))
         assert list(rows) == [("Cœur", "cœur coeur"), ("", ""), ("unknown group -3",) * 2]
     await database.close()
+
+
+async def test_migration_rebuilds_search_keys(database_url: str) -> None:
+    database = Database(database_url)
+    async with open_transaction(database) as old:
+        await old.run_sync(lambda sql: command.upgrade(_config(sql), "0021"))
+        await old.exec_driver_sql(
+            "INSERT INTO chats (id, tg_chat_id, is_private, title, is_unreachable, search_key) "
+            "VALUES ('a', -1, false, 'Чай', false, 'чаи chai'), ('b', 2, true, '', false, '')"
+        )
+        await old.run_sync(lambda sql: command.upgrade(_config(sql), "head"))
+        keys = await old.scalars(text("SELECT search_key FROM chats ORDER BY id"))
+        assert list(keys) == ["чаи chai chay", ""]
+    await database.close()

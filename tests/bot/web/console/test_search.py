@@ -131,6 +131,26 @@ async def test_search_finds_other_spellings_and_only_those(services: Services) -
 
 
 @on_both
+async def test_transliteration_keeps_marks_and_decorated_letters(services: Services) -> None:
+    searches = {
+        "Новый год": ["novyy", "novyi", "новыи"],
+        "パズル部": ["pazuru", "hasuru"],
+        "ｹﾞｰﾑ": ["gemu"],
+        "दोस्त": ["dost", "dst"],
+        "বন্ধু": ["bndhu"],
+        "🅿\ufe0f🅰🆁🆃🆈 🐱": ["party", "rty"],
+        "🇶\u200b🇺\u200b🇮\u200b🇿": ["quiz"],
+        "🆒 Чай": ["cool chay"],
+    }
+    for number, title in enumerate(searches):
+        await register_room(services, ChatLocation(-900 - number, title=title))
+    for title, texts in searches.items():
+        for text in texts:
+            assert await search_titles(services, text) == [title], text
+    assert await search_titles(services, "cat") == []
+
+
+@on_both
 async def test_renamed_group_is_found_only_by_its_new_title(services: Services) -> None:
     await register_room(services, ChatLocation(-1, title="Straße"))
     await rename_chat(services, -1, "Cœur")
