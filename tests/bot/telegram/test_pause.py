@@ -46,6 +46,17 @@ async def test_guess_in_a_pause_is_told_that_it_did_not_count_and_when_the_pause
     assert len(ends[1]) == is_timed
 
 
+async def test_unusable_duration_is_explained_during_an_endless_pause(
+    bot: Settings, group: Chat, ana: User
+) -> None:
+    await start_round(bot, group, ana)
+    await group.send(ana, "/pause")
+    await group.wait_for("paused the game")
+    await group.send(ana, "/pause 1/2 hour")
+    reply = await group.wait_for("To pause for a set time")
+    assert "until an admin sends /resume" in reply.text
+
+
 async def test_only_a_guess_is_called_a_guess_in_a_paused_private_chat(
     bot: Settings, telegram: FakeTelegram, ana: User
 ) -> None:
