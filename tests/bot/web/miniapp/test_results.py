@@ -71,6 +71,18 @@ async def test_result_is_shown_if_the_next_round_begins_between_two_updates(
     await ana.see(JOIN)
 
 
+async def test_invitation_to_join_goes_when_that_round_ends(
+    room: Room, address: str, browser: Browser
+) -> None:
+    ana = await MiniAppPlayer.open(browser, address)
+    await win_and_start_next_round(room)
+    await ana.see(JOIN)
+    await room.post("/endgame", BEN)
+    await expect(ana.page.get_by_text(JOIN)).to_have_count(0)
+    await ana.page.get_by_role("button", name="See the latest result").tap()
+    await ana.see("The round was stopped")
+
+
 async def test_stream_sends_no_result_of_another_room(room: Room, address: str) -> None:
     other = Room(room.services, -1002)
     await other.post("/newgame")
@@ -106,6 +118,18 @@ async def test_today_link_shows_a_finished_daily_puzzle_and_keeps_the_private_ro
     await ana.page.get_by_text(JOIN).tap()
     await ana.see("Find 4 different emoji")
     assert not await chat.is_over()
+
+
+async def test_invitation_on_a_daily_result_goes_when_that_round_ends(
+    chat: Room, network: Proxy, browser: Browser
+) -> None:
+    ana = await open_through(network, browser, start="today")
+    await chat.post(await chat.secret())
+    await ana.see("Cracked with your first guess")
+    await chat.post("/newgame")
+    await ana.see(JOIN)
+    await chat.post("/endgame")
+    await ana.see("See the latest result")
 
 
 async def test_signing_in_again_during_a_private_round_keeps_it(chat: Room, address: str) -> None:
