@@ -114,9 +114,19 @@ export function draw() {
 function pauseText() {
   const { pausedBy, pauseEndsMs, isScoringPaused } = state;
   if (!pausedBy) return isScoringPaused ? text("scoring_paused") : "";
-  const sentence = text(`paused_by_${pausedBy}`);
-  if (!pauseEndsMs) return sentence;
-  return `${sentence}\n${text("pause_ends", { time: timeOfDayText(pauseEndsMs) })}`;
+  const lines = [text(`paused_by_${pausedBy}`)];
+  if (pauseEndsMs) lines.push(text("pause_ends", { time: timeOfDayText(pauseEndsMs) }));
+  if (isGuessHeld()) lines.push(text("guess_saved"));
+  return lines.join("\n");
+}
+
+/** Whether the server has accepted the player's guess, and a pause delays its score. */
+function isGuessHeld() {
+  const { pausedBy, isScoringPaused, round, request } = state;
+  if (!isWaiting() || request.status !== "queued") return false;
+  if (isScoringPaused) return true;
+  // In a group, the last guesses of a round are scored in spite of an admin's pause.
+  return pausedBy === "admin" ? round.state === "paused" : !!pausedBy;
 }
 
 function drawRound(round) {
@@ -198,7 +208,10 @@ function guessLabel() {
   return scored.isMine ? text("change_one") : text("had_that", { name: shortNameOf(scored) });
 }
 
-const waitingText = () => text(state.request.status === "queued" ? "waiting" : "sending");
+function waitingText() {
+  if (isGuessHeld()) return text("saved");
+  return text(state.request.status === "queued" ? "waiting" : "sending");
+}
 
 /** Truncate a name for the button. Keeping only the first word would split compound names. */
 function shortNameOf({ name }) {

@@ -3,9 +3,9 @@
 import re
 
 import pytest
-from playwright.async_api import Browser, expect
+from playwright.async_api import Browser, Locator, expect
 
-from engine.service.operators.actions import set_global_pause
+from engine.service.operators.actions import set_global_pause, set_room_pause
 from testbed.browser import MiniAppPlayer
 from testbed.room import ANA, OLGA, Room
 from tests.bot.web.miniapp.playing import add_past_dailies, post_buttons, secret_buttons, submit
@@ -23,6 +23,39 @@ def short_score_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("bot.web.miniapp.app._SCORE_TIMEOUT_S", 0.2)
 
 
+def find_saved_label(player: MiniAppPlayer) -> Locator:
+    return player.page.get_by_text("saved", exact=True).filter(visible=True)
+
+
+@on_round_and_daily
+@pytest.mark.parametrize("pause", ["/pause", "/pause 5", "operator"])
+async def test_guess_that_a_pause_holds_is_shown_as_saved(
+    room: Room, address: str, browser: Browser, *, start: str, guess: tuple[int, ...], pause: str
+) -> None:
+    ana = await MiniAppPlayer.open(browser, address + start)
+    if start:
+        room = Room(room.services, ANA.tg_user_id, is_private=True)
+    room_id = (await room.round()).room_id
+    queue = room.services.guesses.of(room_id)
+    await queue.pause_queue()
+    await submit(ana, *guess)
+    await ana.see("scoring …")
+    if pause == "operator":
+        await set_room_pause(room.services, OLGA, room_id, is_paused=True)
+    else:
+        await room.post(pause)
+    await queue.resume_queue()
+    note = "Your guess is saved, and will be scored after the pause."
+    await expect(ana.page.locator("#pause")).to_contain_text(note)
+    await expect(ana.page.get_by_text("scoring …")).to_have_count(0)
+    if pause == "operator":
+        await set_room_pause(room.services, OLGA, room_id, is_paused=False)
+    else:
+        await room.post("/resume")
+    await expect(ana.page.locator(".row")).to_have_count(1)
+    await expect(ana.page.locator("#pause")).to_be_empty()
+
+
 @on_round_and_daily
 async def test_edited_draft_is_not_shown_as_being_scored(
     room: Room, address: str, browser: Browser, start: str, guess: tuple[int, ...]
@@ -30,12 +63,12 @@ async def test_edited_draft_is_not_shown_as_being_scored(
     await set_global_pause(room.services, OLGA, is_paused=True)
     ana = await MiniAppPlayer.open(browser, address + start)
     await submit(ana, *guess)
-    await ana.see("scoring …")
+    await expect(find_saved_label(ana)).to_be_visible()
     await ana.page.locator("#erase").tap()
     await expect(ana.page.locator("#guess")).to_have_text("One more")
     await ana.tap(3)
     await expect(ana.page.locator("#guess")).to_have_text("Wait for your score …")
-    await expect(ana.page.get_by_text("scoring …")).to_have_count(0)
+    await expect(find_saved_label(ana)).to_have_count(0)
     await set_global_pause(room.services, OLGA, is_paused=False)
     await expect(ana.page.locator("#guess")).to_have_text("Guess")
 
@@ -47,14 +80,14 @@ async def test_waiting_guess_survives_a_reload_and_counts_once(
     await set_global_pause(room.services, OLGA, is_paused=True)
     ana = await MiniAppPlayer.open(browser, address + start)
     await submit(ana, *guess)
-    await ana.see("scoring …")
+    await expect(find_saved_label(ana)).to_be_visible()
     await ana.page.reload()
-    await ana.see("scoring …")
+    await expect(find_saved_label(ana)).to_be_visible()
     await expect(ana.page.locator("#guess")).to_be_disabled()
     assert await room.services.guesses.count_jobs() == 1
     await set_global_pause(room.services, OLGA, is_paused=False)
     await expect(ana.page.locator(".row")).to_have_count(1)
-    await expect(ana.page.get_by_text("scoring …")).to_have_count(0)
+    await expect(find_saved_label(ana)).to_have_count(0)
     assert ana.errors == []
 
 
@@ -151,8 +184,11 @@ async def test_player_who_returns_in_the_next_round_hears_only_of_a_lost_guess(
     ana = await MiniAppPlayer.open(browser, address, **NARROW_PHONE)
     if not has_arrived:
         await ana.page.route("**/guess", lambda route: route.abort())
-    await submit(ana, 0, 1, 2, 2)
-    await ana.see("scoring …" if has_arrived else "It may not have arrived.")
+        await submit(ana, 0, 1, 2, 2)
+        await ana.see("It may not have arrived.")
+    else:
+        await submit(ana, 0, 1, 2, 2)
+        await expect(find_saved_label(ana)).to_be_visible()
     await ana.page.goto("about:blank")
     await ana.page.unroute_all()
     await set_global_pause(room.services, OLGA, is_paused=False)
