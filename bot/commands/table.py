@@ -178,6 +178,8 @@ async def _start(services: Services, request: Request, call: Invocation) -> Outc
         return await reply_to_start(services, request, is_link=bool(call.words))
     if call.words == ["today"]:  # the deep link in shared daily results
         return await rounds.open_daily(services, request)
+    if call.words == ["reminder"]:  # the deep link in the Mini App's daily result
+        return await show_menu(services, request, messages.SettingsMenu(MenuPage(Setting.DIGEST)))
     return await reply(services, request, messages.HelpPage("start"))
 
 
@@ -347,7 +349,7 @@ async def _read_admin_help(_services: Services, _request: Request) -> messages.H
 
 _AdminCommand: Final = partial(Command, menu=Menu.GROUP_ADMINS, check=Check.ADMIN)
 COMMANDS: Final[tuple[Command | Query, ...]] = (
-    Command("start", _start, menu=Menu.HIDDEN, syntax="today", sets_language=True),
+    Command("start", _start, menu=Menu.HIDDEN, syntax="today|reminder", sets_language=True),
     Command(
         "newgame",
         _newgame,

@@ -14,6 +14,11 @@ def link_daily(bot_link: str) -> str:
     return f"{bot_link}?start={TODAY}"
 
 
+def link_reminder(bot_link: str) -> str:
+    """Return a link that opens the reminder setting in a private chat with the bot."""
+    return f"{bot_link}?start=reminder"
+
+
 def link_add_to_group(bot_link: str) -> str:
     """Return a link that prompts the user to add the bot to a group."""
     return f"{bot_link}?startgroup=play"

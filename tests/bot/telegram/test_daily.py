@@ -115,3 +115,12 @@ async def test_losing_player_sees_code_and_can_verify_it_after_puzzle_closes(
     await private.send(ben, "/today")  # a newer daily, which is still secret
     await private.send(ben, "/seal")
     await private.wait_for(daily.nonce)
+
+
+@pytest.mark.usefixtures("bot")
+async def test_reminder_link_opens_that_setting(telegram: FakeTelegram, ben: User) -> None:
+    private = telegram.private(ben)
+    await private.send(ben, "/start reminder")
+    menu = await private.wait_for("I can remind you")
+    await private.press(ben, menu, "9:00")
+    await private.wait_for("Reminder: at 9:00")
