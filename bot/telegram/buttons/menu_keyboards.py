@@ -92,7 +92,8 @@ def _build_page(  # noqa: C901 - one case per setting
             return [_build_choices(setting, labels, current), last_size]
         case Setting.STARTERS:
             labels = {OFF: text("button_everybody"), ON: text("button_only_admins")}
-            return [_build_choices(setting, labels, ON if view.chat.only_admins_start else OFF)]
+            current = ON if view.chat.only_admins_start else OFF
+            return arrange(_build_choices(setting, labels, current), 1)
         case Setting.TOPIC:
             labels = {OFF: text("button_all_topics"), ON: text("button_this_topic")}
             values_by_thread = {None: OFF, view.location.thread_id: ON}
