@@ -1,6 +1,13 @@
 """Lets low-priority work wait for an idle process, because asyncio has no task priorities.
 
-This resembles ``SCHED_IDLE`` in Linux. See docs/decisions/0029-busy-rooms-wait-for-idle-time.md.
+asyncio runs ready tasks in FIFO order. A guess in a quiet room needs dozens of short steps, and
+each step can wait behind a batch of a flooding room. So the batch waits instead, as with
+``SCHED_IDLE`` in Linux. That also holds for a backlog, because clearing it a little sooner would
+cost quiet rooms much more latency. Only one batch per worker waits, because a worker that leased
+every busy room would defeat weights and scaling.
+
+We measure CPU time instead of tracking quiet guesses, so commands and the Mini App benefit too. A
+coarse CPU clock, as on WSL 1 or gVisor, makes the process look idle, which disables the wait.
 """
 
 import asyncio
@@ -11,7 +18,6 @@ from typing import Final
 _STEP_S: Final = 0.002
 """Longer than a local Redis round trip, so that a task that is waiting for one is noticed."""
 _MAX_IDLE_CPU_S: Final = _STEP_S / 4
-
 
 async def wait_until_idle(
     max_wait_ms: float,

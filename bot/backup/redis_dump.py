@@ -2,7 +2,11 @@
 
 RDB snapshots and ``DUMP`` payloads are not portable across versions. For example, Redis 7 cannot
 load those written by Valkey 9. Hosted services also forbid the commands that fetch a snapshot.
-See ``docs/decisions/0031-backups-scan-redis.md``.
+
+A script that read a whole queue would block all rooms, so the dump uses SCAN, which copies each key
+at a different moment. The restore therefore rebuilds the lanes, the ring and the counters from the
+jobs, and takes pauses and limits from the database. A job that was enqueued or retried during the
+dump may return to the end of its lane. A new key is included if it has one of our prefixes.
 """
 
 import asyncio

@@ -180,4 +180,4 @@ async def test_startup_and_doctor_accept_only_a_sync_policy_that_is_shown_to_be_
 
 def test_documented_acl_is_the_tested_one() -> None:
     guide = (Path(__file__).parents[3] / "docs/hosting.md").read_text()
-    assert RULES in guide.replace("\\|", "|")
+    assert RULES in guide

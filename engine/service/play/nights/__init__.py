@@ -1,1 +1,1 @@
-"""Game nights. See docs/architecture.md#game-night."""
+"""Game nights. See engine/README.md#game-night."""
