@@ -19,6 +19,7 @@ _STEP_S: Final = 0.002
 """Longer than a local Redis round trip, so that a task that is waiting for one is noticed."""
 _MAX_IDLE_CPU_S: Final = _STEP_S / 4
 
+
 async def wait_until_idle(
     max_wait_ms: float,
     *,

@@ -78,9 +78,9 @@ def choose_bound(spec: RunSpec, measured: Measurements) -> Bound:
 
 
 def choose_ordinary_limit_ms(spec: RunSpec, measured: Measurements, bound: Bound) -> int:
-    """Return the limit on the p95 latency of ordinary players, given that of the quiet rooms.
+    """Return the p95 latency limit for ordinary players, given the limit for quiet rooms.
 
-    They wait for one guess of each flooder, but never for a flooder's backlog.
+    An ordinary player waits for one guess of each flooder, but never for a flooder's backlog.
     """
     turn_ms = 0.0
     if spec.flood.sends in {"guesses", "taps"} and measured.flood.scored:

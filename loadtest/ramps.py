@@ -10,7 +10,7 @@ from loadtest.verdict import Result
 
 
 class Ramp(NamedTuple):
-    """The runs by rising rate, and the rest of their specification."""
+    """The runs of a ramp, sorted by rate, and the parameters that they share."""
 
     spec: RunSpec
     results: Sequence[Result]

@@ -27,7 +27,7 @@ type Write = Callable[[bytes], object]
 
 _BATCH_SIZE: Final = 2_000
 _SILENCE_S: Final = 600
-"""Ends a backup whose server is unresponsive."""
+"""The timeout after which a backup fails because its server is unresponsive."""
 _SETTINGS: Final = (
     "statement_timeout = 0",
     "lock_timeout = '1min'",
@@ -116,7 +116,7 @@ async def _begin_on_postgres(
     if await sql.scalar(sa.text("SELECT to_regclass('alembic_version') IS NOT NULL")):
         revision = await sql.scalar(REVISION)
     snapshot = PostgresSnapshot(sql, _require_revision(source, revision), watchdog)
-    # Keep migrations from changing a table before its turn comes.
+    # Keep migrations from changing a table before it has been exported.
     await sql.exec_driver_sql(f"LOCK TABLE {', '.join(snapshot.tables)} IN ACCESS SHARE MODE")
     return snapshot
 

@@ -37,7 +37,7 @@ class Versioned(BaseModel):
 
 
 class Manifest(Versioned):
-    """Describes a backup. Older ones have only the version and ``was_running``.
+    """Describes a backup. Older backups have only the version and ``was_running``.
 
     Attributes:
         was_running: Whether the bot was running, so that the chats have seen a later state.

@@ -153,7 +153,7 @@ async def has_rows(sql: AsyncConnection) -> bool:
 
 
 async def is_used(database: Database) -> bool:
-    """Like ``has_rows``. A corrupt SQLite file counts, because some rows may be recoverable."""
+    """Like ``has_rows``, but True for a corrupt SQLite file, whose rows may be recoverable."""
     if database.is_missing:
         return False
     try:

@@ -102,7 +102,7 @@ async def save_deletions(redis: RedisClient, lines: IO[str]) -> int:
     """Add the recent /deleteme records to a dump. Call this once the database snapshot has begun.
 
     The dump may hold guesses from before a deletion that the snapshot includes. The records keep
-    those from storing the player again, so they get their full lifetime at the restore.
+    those guesses from storing the player again, so the restore gives each record its full lifetime.
     """
     count = 0
     async for page in _scan(redis, _OUR_KEYS, f"{_DELETIONS}*"):

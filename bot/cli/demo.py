@@ -1,4 +1,4 @@
-"""The ``demo`` command. It becomes another program, so that the bot imports no tools."""
+"""The ``demo`` command. It executes the demo as a new program, so the bot never imports it."""
 
 import os
 import sys

@@ -20,7 +20,10 @@ from engine.store.sqlite import CorruptFileError
 
 
 async def claim_data_dir(settings: Settings, *, is_chosen: bool) -> None:
-    """Remember the data directory. One that the operator has chosen replaces no other.
+    """Remember the data directory of this bot.
+
+    If the operator has chosen the directory (``is_chosen``), it doesn't replace a remembered
+    directory that still has a game.
 
     Raises:
         ProgramError: If the default data directory has no game, but the remembered one does.
@@ -69,7 +72,7 @@ async def remember_restore(settings: Settings) -> None:
 
 
 async def _has_game(folder: Path) -> bool:
-    """Return whether a bot has used the database in a directory. A damaged one has no game."""
+    """Return whether a bot has used the database in a directory. Return False if it is damaged."""
     with suppress(ProgramError, CorruptFileError):
         return os.access(folder / SQLITE_FILE, os.R_OK) and bool(await find_sqlite_bot_id(folder))
     return False

@@ -15,7 +15,8 @@ from engine.service.core.deletion_log import DeletedRows
 def find_log(settings: Settings) -> Path:
     """Return the path of the deletion log, given ``Settings.for_up()``.
 
-    It lies beside that data directory, which the operator moves aside for a restore.
+    The log lies outside the data directory of those settings, because the operator moves that
+    directory aside for a restore.
     """
     return settings.data_dir.absolute().with_name("deleted-players")
 

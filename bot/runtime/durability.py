@@ -39,7 +39,10 @@ class Durability(Enum):
 
 
 def judge_durability(server: dict[str, Any], policy: str | None) -> Durability:
-    """Judge a primary by its INFO reply, which may omit any field, and ``read_sync_policy``."""
+    """Judge a primary by its INFO reply and the result of ``read_sync_policy``.
+
+    The INFO reply may omit any field.
+    """
     may_evict = server.get("maxmemory_policy", "noeviction") != "noeviction"
     if may_evict or server.get("aof_enabled") == 0:
         return Durability.VOLATILE
@@ -85,7 +88,10 @@ async def check_persistence(settings: Settings) -> None:
 
 
 async def _judge_primaries(redis: RedisClient, settings: Settings) -> set[Durability]:
-    """Judge every INFO reply by every sync policy, because a cluster's can't be paired up."""
+    """Judge each combination of an INFO reply and a sync policy.
+
+    In a cluster, we can't tell which reply and which policy come from the same node.
+    """
     servers = await clients.describe_primaries(redis)
     updates = queues.build_update_queues(redis, settings, settings.partitions)
     guesses = queues.build_guess_queues(redis, settings, settings.partitions)

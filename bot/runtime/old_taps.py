@@ -1,7 +1,7 @@
 """Migrates the taps that versions up to 0.21.0, or their backups, have left in the update queue.
 
-There, a newer tap could overtake them and garble the draft. So they move to the journal, which a
-bot process routes before any new update.
+While a tap is in that queue, a newer tap could overtake it and garble the draft. So the old taps
+move to the journal, which a bot process routes before any new update.
 """
 
 import json

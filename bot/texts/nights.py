@@ -95,7 +95,7 @@ def render_chosen(translator: Translator, chosen: NightChosen) -> str:
 
 
 def list_next(translator: Translator, night: NextNight | None) -> list[str]:
-    """Render the line about the next night, if the group has or has just had a game night."""
+    """Render the line that names the next night, or says that game night has turned itself off."""
     if night is None:
         return []
     if night.next_ms is None:

@@ -18,7 +18,10 @@ BREAK_MS: Final = 20_000
 """The time between two rounds."""
 _MIN_ROUND_MS: Final = 2 * 60_000
 _TIMER_LAG_MS: Final = 5_000
-"""How late a round may start. A break promises no round that this delay would cancel."""
+"""How late the timer may start a round.
+
+A break announces the next round only if that round could still start after this delay.
+"""
 FINAL_ROWS: Final = 10
 """The length of the table at the end of a night."""
 MAX_CALLED: Final = 5
@@ -48,7 +51,7 @@ class Night(NamedTuple):
 
     @property
     def is_over(self) -> bool:
-        """Whether the night has been ended. That happens a little after ``ends_ms``."""
+        """Whether the timer or an admin has ended the night. The timer acts after ``ends_ms``."""
         return self.due_ms is None
 
     @property

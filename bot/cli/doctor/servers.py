@@ -28,7 +28,7 @@ _MAX_LATE_ROOMS: Final = 3
 
 
 class Findings(NamedTuple):
-    """What the servers know about the bot account."""
+    """What the database and Redis have stored about the bot account."""
 
     installation_id: str
     """Empty if the bot has never run, or if the database is unusable."""

@@ -1,8 +1,9 @@
-"""Decides whether and where a chat gets what the bot sends unasked: nights, digests and reminders.
+"""Decides whether and where a chat gets scheduled messages: game nights, digests and reminders.
 
 Telegram reports neither a deleted topic, nor that a read-only group has become writable. So a
-refusal never ends a schedule. The bot tries again at the next event, unless it has been removed
-from the chat or an operator has blocked it. A message that a topic refuses goes to the next one.
+refused message never ends a schedule. The bot tries again at the next event, unless it has been
+removed from the chat or an operator has blocked the chat. If a topic refuses a message, the message
+goes to another topic.
 """
 
 from typing import Final
@@ -16,7 +17,7 @@ from engine.service.core.work import UnitOfWork
 from engine.store import addresses, rooms
 
 _REFUSAL_MS: Final = 10 * 60_000
-"""How long a topic is skipped after a refusal. That is enough to try all the others."""
+"""How long a topic is skipped after a refusal. That is enough time to try all other topics."""
 
 
 async def find_room(work: UnitOfWork, chat_id: ChatId, thread_id: int | None) -> Room | None:

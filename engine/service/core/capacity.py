@@ -4,7 +4,7 @@ from typing import Final, NamedTuple
 
 
 class Capacity(NamedTuple):
-    """Counts of updates or guesses. Tests pass tiny ones, to reach each limit in a few steps."""
+    """Limits on the number of updates or guesses. Tests lower them, to reach them quickly."""
 
     poll_size: int = 100
     """The most that Telegram allows: https://core.telegram.org/bots/api#getupdates."""
@@ -15,13 +15,22 @@ class Capacity(NamedTuple):
     sender_updates: int = 1_000
     """Queued updates per sender in one chat."""
     member_commands: int = 50
-    """Members' commands in an urgent group, of those that change a round and of the others."""
+    """Members' commands in an urgent group.
+
+    The limit applies separately to the commands that change a round, and to all other commands.
+    """
     waiting: int = 500
-    """Only the code waits behind this many ordered updates, so that an admin's turn comes soon."""
+    """Once an urgent group has this many updates, only a correct guess still waits there.
+
+    This bounds the delay of the next admin command.
+    """
     waiting_late: int = 5_000
-    """The same for a guess that arrives late, because a backlog outruns even a quick lookup."""
+    """Replaces ``waiting`` for a typed guess that arrives late.
+
+    It is higher, because a backlog delivers many guesses even during a quick admin lookup.
+    """
     room_backlog: int = 16_000
-    """The room cap for late typed guesses. With the prompt ones, a room takes about 10 MB."""
+    """The room cap for late typed guesses. With all its guesses, a room takes about 10 MB."""
     player_backlog: int = 12_000
     """The player cap for late typed guesses, which leaves room for those of other players."""
     awaited_guesses: int = 1_000

@@ -10,7 +10,10 @@ _INTERVAL_MS: Final = 7 * DAY_MS
 
 
 async def claim_hint(services: Services, key: str, occasion_id: str) -> bool:
-    """Return True for at most one occasion a week per Redis key, also if that one is retried."""
+    """Return whether a hint may be shown, which is at most once a week per Redis key.
+
+    A retry with the same ``occasion_id`` returns True again.
+    """
     options = ("NX", "GET", "PX", _INTERVAL_MS)
     holder = await write_even_if_full(services.redis, "SET", key, occasion_id, *options)
     return holder in {None, occasion_id.encode()}

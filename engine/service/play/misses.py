@@ -1,7 +1,8 @@
 """Counts the wrong guesses of a winner, which can cost the stars.
 
-A full room refuses wrong guesses but accepts the code, so a refusal shows that a guess is wrong.
-Refused guesses therefore count too. Each counts once, because a player is told to send it again.
+A full room refuses wrong guesses but accepts a correct guess, so a refusal reveals that a guess is
+wrong. Refused guesses therefore count too. A repeated guess counts only once, because the bot tells
+the player to send a refused guess again.
 """
 
 import asyncio

@@ -92,7 +92,8 @@ class ChatMoved(NamedTuple):
 class ChatGone(NamedTuple):
     """Nothing was sent because the bot can no longer post in the chat.
 
-    Unless the bot ``is_removed`` or blocked, the chat may let it write again without notice.
+    ``is_removed`` means that the bot was removed from the group, or blocked by the user. Otherwise
+    the chat may let the bot write again, and Telegram won't report that.
     """
 
     reason: str

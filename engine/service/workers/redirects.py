@@ -1,4 +1,4 @@
-"""Sends a scheduled message to another topic, if its own is closed or deleted."""
+"""Sends a scheduled message to another topic, if its own topic is closed or deleted."""
 
 from engine.game.messages import (
     BoardUpdate,
@@ -19,7 +19,7 @@ from engine.store import outbox
 
 
 async def redirect(services: Services, refused: Room, messages: Messages) -> None:
-    """Redirect the scheduled ones among the messages that a topic has refused. Idempotent."""
+    """Redirect the scheduled messages among those that a topic has refused. Idempotent."""
     if not refused.has_topics:
         return
     for message in messages:

@@ -50,7 +50,7 @@ _EVENTS: Final = (
     _Event("game_night", find_due_schedules, start_scheduled, schedules.schedule_next),
     _Event("digest", find_due_digests, write_digest, digests.take_due),
 )
-"""Game nights go first, because a late one is skipped."""
+"""Game nights go first, because a night that is too late is skipped."""
 
 
 class Scheduler:

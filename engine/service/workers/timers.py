@@ -55,7 +55,10 @@ def list_timers(services: Services) -> list[Timer]:
 
 
 async def _end_pauses(services: Services) -> None:
-    """Lift the due pauses, and continue their nights. A pause that /resume lifted is due too."""
+    """Lift the due pauses, and continue the game nights that they held.
+
+    A pause that /resume has lifted early is also due.
+    """
     if await end_due_pauses(services):
         await run_due_nights(services)
 

@@ -11,9 +11,10 @@ MAX_GAP_MS: Final = 15_000
 
 
 class _Backlog(NamedTuple):
-    """How many updates Telegram held.
+    """A count of the pending updates at Telegram.
 
-    The other fields count what consecutive full polls had returned at the request and the response.
+    The other fields say how many updates consecutive full polls had returned when the count was
+    requested, and when its response arrived.
     """
 
     pending: int
@@ -24,12 +25,13 @@ class _Backlog(NamedTuple):
 class OverloadDetector:
     """Decides when an overload starts and ends.
 
-    It starts once consecutive full polls have returned more than ``_BURST`` updates, unless
-    Telegram reports a backlog that is short, or that shrinks by at least half of what is fetched.
-    A count that is still on its way is waited for, but a failed one means a flood.
+    An overload starts once consecutive full polls have returned more than ``_BURST`` updates. It
+    doesn't start if Telegram reports a short backlog, or a backlog that shrinks by at least half of
+    what is fetched. The decision waits while a request for the backlog size is in flight. If that
+    request fails, we assume a flood.
 
-    It ends after ``_RECOVERY_MS`` without two full polls in a row. A single full poll doesn't
-    prolong it, because a loaded bot that keeps up has those too.
+    The overload ends after ``_RECOVERY_MS`` without two full polls in a row. A single full poll
+    doesn't prolong it, because a busy bot that keeps up also gets an occasional full poll.
 
     Attributes:
         behind_ms: For how long every poll has been full. This is an upper bound on the delay at
@@ -42,7 +44,7 @@ class OverloadDetector:
         self.full_polls = 0
         self._fetched = 0
         self._fetched_at_count: int | None = None
-        """None unless a count is on its way."""
+        """None unless a request for the backlog size is in flight."""
         self._first: _Backlog | None = None
         self._latest: _Backlog | None = None
         self._polled_ms = 0

@@ -35,9 +35,12 @@ _POSTPONE_S: Final = 0.5
 _LOWEST_OFFSET: Final = 1
 """Like no offset, this acknowledges nothing. Telegram delays a repeated offset by three seconds."""
 _POLLS_PER_MEASUREMENT: Final = 5
-"""While polls are full, the size of the backlog is requested with the first of this many."""
+"""While polls are full, the size of the backlog is requested once per this many polls."""
 _MAY_BE_CUT_BYTES: Final = 2 * 2**20
-"""Telegram leaves out the updates that don't fit into 4 MiB, and none needs half of that."""
+"""A response of this size may have been cut short.
+
+Telegram leaves out the updates that don't fit into 4 MiB, and no single update needs 2 MiB.
+"""
 _HUNG_MS: Final = 60_000
 """If one attempt takes this long, the polling lock is left to expire, so a standby takes over."""
 
@@ -129,7 +132,10 @@ class Poller:
                 self.backlog_read.set()
 
     async def _check_backlog(self, poll: Poll) -> bool:
-        """Return whether updates from before startup may be pending. If not, route the last."""
+        """Return whether updates from before startup may still be pending.
+
+        If none are, finish routing the last batch first.
+        """
         if poll.is_full and self._inbox.watermark.time_ms < self._started_ms:
             return True
         await self._inbox.recover()

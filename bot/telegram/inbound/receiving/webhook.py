@@ -48,8 +48,8 @@ class Webhook:
     Attributes:
         problem: The reason why Telegram can't deliver updates, or None if the webhook is healthy.
         accepted: An event that is set once Telegram has accepted the webhook.
-        backlog_read: An event that is set after the first check, or after the second if posts had
-            failed before startup. Telegram has normally repeated them by then.
+        backlog_read: An event that is set after the first check, or after the second if HTTP
+            requests had failed before startup. Telegram has normally repeated them by then.
     """
 
     def __init__(

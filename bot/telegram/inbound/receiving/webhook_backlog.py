@@ -1,7 +1,8 @@
 """Estimates whether button presses that piled up during a webhook outage are still arriving.
 
-A press has no date, and Telegram's count of pending updates is never zero on a busy bot. But it
-posts each player's presses one at a time, so a backlog shows as a run of presses without a pause.
+A press has no date, and Telegram's count of pending updates is never zero on a busy bot. But
+Telegram delivers each player's presses one at a time, so a backlog shows as a run of presses
+without a pause.
 """
 
 import math
@@ -16,7 +17,7 @@ from engine.service.core.timing.clock import QueueClock
 
 CONNECTIONS: Final = 100
 TRANSIT_MS: Final = 3_000
-"""How long a post may be on its way, including one retry."""
+"""How long an HTTP request from Telegram may take to arrive, including one retry."""
 
 
 class PressBacklog:
@@ -30,7 +31,10 @@ class PressBacklog:
         """When presses last had to wait for a connection, which interrupts their runs."""
 
     def record_stored(self, updates: Sequence[Json], late_chat_count: int) -> None:
-        """Record that posts got through. Each chat whose messages are late has a connection too."""
+        """Record that HTTP requests have delivered these updates.
+
+        Each chat whose messages are late also occupies one of Telegram's connections.
+        """
         now_ms = self._clock.now_ms()
         starts_ms = self._run_starts_ms
         for update in updates:
@@ -41,7 +45,7 @@ class PressBacklog:
             self._crowded_ms = now_ms
 
     def may_remain(self, resumed_ms: int) -> bool:
-        """Return whether presses from before posts resumed at ``resumed_ms`` may be pending."""
+        """Return whether presses from before delivery resumed at ``resumed_ms`` may be pending."""
         latest_start_ms = max(resumed_ms, self._crowded_ms) + TRANSIT_MS
         if self._clock.now_ms() < latest_start_ms:
             return True

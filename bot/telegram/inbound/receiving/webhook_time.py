@@ -1,8 +1,9 @@
 """The stream time of a webhook, where only the messages of one chat arrive in order.
 
-The time follows the last post that got through, or the last status with nothing pending. A silence
-between them may have been an outage, so the time then waits once, until Telegram has retried. A
-chat whose messages arrive late has its own time.
+The stream time follows the last HTTP request that arrived, or the last webhook status that showed
+nothing pending. A *silence* is a period with neither. It may have been an outage, so the stream
+time stays at its start until Telegram has had time to retry its failed requests. A chat whose
+messages arrive late has its own stream time.
 """
 
 from collections.abc import Sequence
@@ -26,9 +27,10 @@ CHECK_S: Final = 4
 """The interval for checking the delivery status while nothing is pending. Deadlines wait for it."""
 _MIN_BACKOFF_MS: Final = 2_000
 _MAX_BACKOFF_MS: Final = 120_000
-"""After a failure, Telegram waits about as long as the post has been failing, up to this limit.
+"""The longest delay before Telegram retries a failed HTTP request.
 
-It discards a press at the first failure after this long, because the retry would be too late.
+Telegram waits about as long as the request has been failing. Once a press has been failing for this
+long, Telegram discards it, because the next retry would be too late.
 """
 _IDLE_SILENCE_MS: Final = CHECK_S * 1_000 + TRANSIT_MS
 """While nothing is pending, a silence this long is only the interval between two checks."""
@@ -36,11 +38,11 @@ _RECONNECT_MS: Final = 10_000
 """How long Telegram may take to open its connections again after a restart of the bot."""
 _BUSY_SAVE_MS: Final = 1_000
 _IDLE_SAVE_MS: Final = 20_000
-"""Even an idle bot saves its time, or the next process would take the quiet for an outage."""
+"""How often an idle bot saves its time, so that the next process doesn't assume an outage."""
 
 
 class _Silence(NamedTuple):
-    """A period in which no post got through, and no status showed that nothing was pending."""
+    """A period in which no HTTP request arrived, and no status showed that nothing was pending."""
 
     start_ms: int
     end_ms: int
@@ -51,7 +53,7 @@ class _Silence(NamedTuple):
 
     @property
     def retried_ms(self) -> int:
-        """By when the posts that failed in this period have arrived."""
+        """The time by which Telegram has retried the HTTP requests that failed in this period."""
         return self.end_ms + min(self.length_ms, _MAX_BACKOFF_MS) + TRANSIT_MS
 
 
@@ -66,11 +68,11 @@ class WebhookTime:
         self._contact_ms = 0
         """When the current silence began."""
         self._silences: list[_Silence] = []
-        """The earlier silences that the time still waits for, oldest first."""
+        """The earlier silences whose failed requests may still be retried, oldest first."""
         self._has_pending = False
         self._error_date: datetime | None = None
         self._failed_ms = 0
-        """When this process last learned of a failed post, or 0."""
+        """When this process last learned of a failed HTTP request, or 0."""
         self._presses = PressBacklog(self._clock)
         self._postponed_ms = 0
         self._stored_ms = 0
@@ -78,7 +80,11 @@ class WebhookTime:
         self._newest_ms = 0
         """When the newest stored message was sent."""
         self._reached_ms = 0
-        """The time that applies once no silence is waited for."""
+        """The time of the last HTTP request that arrived.
+
+        The watermark advances to it once Telegram has retried its failed requests. While all
+        connections are congested, this is the date of the newest stored message instead.
+        """
         self._saved_ms = 0
 
     @property
@@ -87,12 +93,12 @@ class WebhookTime:
 
     @property
     def _is_congested(self) -> bool:
-        """Whether late chats occupy all connections, which are then given out in order of date."""
+        """Whether late chats occupy all connections. Telegram then delivers the oldest first."""
         return len(self._late_chats) >= CONNECTIONS
 
     @property
     def _is_postponing(self) -> bool:
-        """Whether our own servers have an outage. Posts that don't need them still get through."""
+        """Whether Redis or the database is down. Updates that need neither are still accepted."""
         return self._clock.now_ms() < self._postponed_ms + TRANSIT_MS
 
     async def record_status(self, info: WebhookInfo, asked_ms: int) -> None:
@@ -132,7 +138,10 @@ class WebhookTime:
         return asked_ms < arrived_ms or self._presses.may_remain(silence.end_ms)
 
     async def _notice_long_silence(self) -> None:
-        """Adopt the time of other processes. If they had no contact either, presses may be lost."""
+        """Adopt the stream time of other processes.
+
+        If they had no contact with Telegram either, presses may have been lost.
+        """
         now_ms = self._clock.now_ms()
         if max(self._contact_ms, self._stored_ms) >= now_ms - _IDLE_SILENCE_MS:
             return
@@ -160,7 +169,7 @@ class WebhookTime:
         return any(each.length_ms >= min_length_ms for each in self._list_silences(now_ms))
 
     def _list_silences(self, now_ms: int) -> list[_Silence]:
-        """Return the silences that the time waits for, if a post gets through now."""
+        """Return the silences that hold the stream time back, if an HTTP request arrives now."""
         silences = [each for each in self._silences if each.retried_ms > now_ms]
         if now_ms - self._contact_ms >= _MIN_BACKOFF_MS:
             silences.append(_Silence(self._contact_ms, now_ms))
@@ -172,7 +181,7 @@ class WebhookTime:
         self._has_pending = True
 
     async def record_dropped(self) -> None:
-        """Record that the post of a blocked group got through.
+        """Record that an HTTP request has delivered an update from a blocked group.
 
         Raises:
             REDIS_ERRORS: If Redis is unavailable.
@@ -182,7 +191,7 @@ class WebhookTime:
             self._follow_post()
 
     def record_stored(self, updates: Sequence[Json]) -> None:
-        """Record that posts got through, and give late chats their own time. Doesn't block."""
+        """Record that updates have arrived, and give late chats their own time. Doesn't block."""
         now_ms = self._clock.now_ms()
         self._stored_ms = now_ms
         for update in updates:
@@ -208,7 +217,7 @@ class WebhookTime:
         self._advance(_BUSY_SAVE_MS)
 
     def _advance(self, save_interval_ms: int) -> None:
-        """Move the time to the last post, but not past a silence that is still waited for."""
+        """Move the stream time to the last HTTP request, unless a silence still holds it back."""
         now_ms = self._clock.now_ms()
         starts_ms = [each.start_ms for each in self._silences if each.retried_ms > now_ms]
         self._set_time(min([self._reached_ms, *starts_ms]) - TRANSIT_MS, is_caught_up=False)

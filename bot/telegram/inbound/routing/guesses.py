@@ -187,7 +187,10 @@ class Guesses:
         checks: _Checks,
         waiting: Collection[Envelope],
     ) -> Leftovers:
-        """Enqueue the guesses that needn't wait, answer taps and Mini Apps, and sort the rest."""
+        """Enqueue the guesses that needn't wait, and answer taps and Mini App requests.
+
+        The remaining updates are sorted for the update queue.
+        """
         ready = [each for each in envelopes if each in batch.contexts and each not in waiting]
         results = await self._enqueue({each: checks.get(each) for each in ready})
         if batch.taps:

@@ -1,7 +1,8 @@
 """Notices lost button presses, so that a player's other presses don't form a different guess.
 
 Telegram discards a press after 150 seconds, or if its queue is full. Nothing shows whose press it
-was, so that restarts every draft. A press that we drop restarts only its sender's, in its chat.
+was, so such a loss clears every player's draft. If we drop a press ourselves, only its sender's
+draft in that chat is cleared.
 """
 
 from collections import ChainMap
@@ -19,7 +20,7 @@ from engine.service.core.queues.update_metadata import UpdateMetadata
 from engine.service.core.raw_updates import find_chat_id, find_sender_id
 
 NEARLY_FULL: Final = 90_000
-"""Telegram holds at most 100,000 updates. Those that don't fit get no ID, and leave no gap."""
+"""Telegram holds at most 100,000 updates. Any further update is lost without a gap in the IDs."""
 
 type _Presser = tuple[int, int]
 """A Telegram chat ID and user ID."""
@@ -30,7 +31,10 @@ _ANYBODY: Final = (0, 0)
 
 
 class LostPresses:
-    """Remembers losses for as long as drafts last. Redis shares those that concern anybody."""
+    """Remembers lost presses for as long as drafts last.
+
+    A loss that may concern any player is shared with the other processes through Redis.
+    """
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -73,12 +77,12 @@ class LostPresses:
         return new
 
     def _date_loss(self) -> int:
-        """Return the current time, but never twice, because each loss must restart a draft."""
+        """Return the current time, but never the same value twice, so that each loss is new."""
         self._latest_ms = max(self._services.clock.now_ms(), self._latest_ms + 1)
         return self._latest_ms
 
     def restart_all_drafts(self) -> None:
-        """Record a loss that may concern anybody. Doesn't block."""
+        """Record a lost press that may have been any player's. Doesn't block."""
         self.add({_ANYBODY: self._date_loss()})
 
     def add(self, losses: Losses) -> None:

@@ -32,7 +32,7 @@ class Poll(NamedTuple):
 class Position(NamedTuple):
     """The IDs of the last stored poll, which Telegram may redeliver, and the stream time after it.
 
-    Redis stores these numbers in this order. Those after the first may be missing.
+    Redis stores these numbers in this order. A stored value may have only the first number.
     """
 
     last_id: int = 0
@@ -45,7 +45,7 @@ class Position(NamedTuple):
 
 
 class Reading(NamedTuple):
-    """The updates of a poll that must be stored, and what is true once they are."""
+    """The updates of a poll that must be stored, and the state after storing them."""
 
     updates: list[Json]
     position: Position
@@ -54,7 +54,10 @@ class Reading(NamedTuple):
 
 
 class Stream:
-    """Leaves out redelivered updates, and dates presses. Redis keeps the position for others."""
+    """Leaves out redelivered updates, and dates presses.
+
+    The position is saved in Redis, so that another process can take over polling.
+    """
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -87,7 +90,7 @@ class Stream:
         return Reading(kept, position._replace(time_ms=time_ms), losses, not poll.is_full)
 
     def _date_presses(self, polled: Sequence[Json], kept: Sequence[Json]) -> int:
-        """Give each kept press the stream time at its position. Return the time after the last."""
+        """Give each kept press the stream time at its position. Return the time after the poll."""
         clock = self._services.clock
         now_ms = clock.now_ms()
         presses = {each["update_id"]: each.get("callback_query") for each in kept}

@@ -58,7 +58,8 @@ async def count_pending_by_chat(
 async def count_pending(services: Services, tg_chat_id: int) -> Pending:
     """Count the queued commands and waiting guesses of a chat.
 
-    From ``Capacity.waiting`` updates on, nothing is parsed, and every update counts as a command.
+    If at least ``Capacity.waiting`` updates are queued, they aren't parsed, and each update counts
+    as a command.
     """
     queued = await updates.read_ordered_updates(services, tg_chat_id)
     if len(queued) >= services.capacity.waiting:

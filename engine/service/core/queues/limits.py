@@ -97,7 +97,7 @@ def find_ceiling(limits: Limits, default: int) -> int:
 
 
 def estimate_throttled_rate(ceiling: int) -> int | None:
-    """Return about how many guesses per second a ceiling allows, or None if it doesn't throttle."""
+    """Estimate the guesses per second that a ceiling allows, or None if it doesn't throttle."""
     return ceiling * _THROTTLED_BATCHES_PER_S if ceiling < DEFAULT_CEILING else None
 
 

@@ -58,7 +58,7 @@ class Watermark:
             self._background.spawn(self._save(at_ms))
 
     async def _save(self, at_ms: int) -> None:
-        """Save the watermark if anything waits for it. An idle bot then spares the disk."""
+        """Save the watermark only if a timer waits for it, so that an idle bot rarely writes."""
         if await self._is_awaited(at_ms):
             await write_even_if_full(self._redis, "SET", redis_keys.WATERMARK, at_ms)
 
@@ -66,7 +66,7 @@ class Watermark:
 async def save_chat_watermark(
     redis: RedisClient, clock: QueueClock, tg_chat_id: int, at_ms: int
 ) -> None:
-    """Hold a chat's watermark back, until the common one has passed the current time."""
+    """Hold a chat's watermark back, until the common watermark has passed the current time."""
     key = redis_keys.chat_watermark(tg_chat_id)
     value = f"{at_ms} {clock.now_ms()}"
     await write_even_if_full(redis, "SET", key, value, "PX", HOUR_MS)

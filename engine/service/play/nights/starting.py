@@ -27,7 +27,10 @@ from engine.store import rooms, rounds
 from engine.store.nights import records, schedules
 
 _MAX_CHECKED: Final = 50
-"""More than a batch, so that a few chats whose updates are pending don't hold up the others."""
+"""How many due schedules to read at a time.
+
+This exceeds a batch, so that a few chats with pending updates don't hold up the other chats.
+"""
 
 
 async def find_due_schedules(
@@ -85,7 +88,7 @@ async def start_scheduled(services: Services, chat_id: ChatId) -> None:
 
 
 def _is_stuck(room: Room) -> bool:
-    """Return whether a topic can't play until an admin acts, although others may."""
+    """Return whether a topic can't play until an admin or operator acts."""
     has_endless_pause = room.own_pause is not None and room.own_pause.ends_ms is None
     return has_endless_pause or room.paused_by_operator or room.is_outside_game_topic
 

@@ -33,10 +33,11 @@ async def lock_in_room(work: UnitOfWork, room: Room) -> Night | None:
 
 
 async def advance(work: UnitOfWork, room: Room, night: Night, running: Round | None) -> bool:
-    """Announce a night and open its next round, if the room is free to play. Return whether it is.
+    """Announce a night and open its next round, if the room is free to play.
 
-    The caller holds the locks of the room, its chat, its ``running`` round and the night. Until the
-    night ends, only the end of a round or of a pause makes it due again.
+    Return whether the room is free. The caller holds the locks of the room, its chat, its
+    ``running`` round and the night. Afterwards the night is due at its end, or earlier if a round
+    or a pause ends.
     """
     is_paused = room.stops_timers or room.is_blocked or await plans.is_globally_paused(work.sql)
     is_free = not is_paused and night.has_time_for_round(work.now_ms)
@@ -132,7 +133,10 @@ async def end_night(
 
 
 async def count_night(work: UnitOfWork, room: Room, *, was_idle: bool) -> NextNight | None:
-    """Describe the next night. After too many in a row without a guess, turn game night off."""
+    """Count a scheduled night, and describe the next night.
+
+    After ``MAX_IDLE_NIGHTS`` nights in a row without a guess, turn game night off.
+    """
     schedule = await schedules.lock(work.sql, room.chat_id)
     if schedule is None:
         return None

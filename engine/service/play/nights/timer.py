@@ -16,7 +16,7 @@ from engine.store import rooms, rounds
 from engine.store.nights import records
 
 IDLE_INTERVAL_S: Final = 10
-"""How often to look for due nights while none is near. This is shorter than a break."""
+"""How often to look for due nights while no night is due soon. This is shorter than a break."""
 _BATCH_SIZE: Final = 100
 
 
@@ -41,7 +41,7 @@ async def run_due_nights(services: Services) -> bool:
 async def is_behind(
     services: Services, tg_chat_id: int, due_ms: int, watermarks_ms: dict[int, int]
 ) -> bool:
-    """Return whether a command or a code from before ``due_ms`` may be on its way."""
+    """Return whether a command or correct guess from before ``due_ms`` may still be unhandled."""
     if watermarks_ms[tg_chat_id] < due_ms:
         return True
     return await updates.has_update_before(services, tg_chat_id, due_ms)
@@ -50,9 +50,10 @@ async def is_behind(
 async def _must_wait(
     services: Services, room: Room, night: Night, watermarks_ms: dict[int, int]
 ) -> bool:
-    """Return whether something that was sent before the night was due is still on its way.
+    """Return whether an update that was sent before the night was due is still unhandled.
 
-    The checks follow the path of a guess, so that they can't miss one that moves on.
+    The checks follow the path of a guess, so that they can't miss a guess that moves to the next
+    queue in between.
     """
     if night.next_round_ms is not None:
         return await is_behind(services, room.tg_chat_id, night.next_round_ms, watermarks_ms)
