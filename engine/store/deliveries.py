@@ -46,7 +46,7 @@ async def record(database: Database, receipt: Receipt) -> bool:
     return is_recorded
 
 
-_SWAP_FIELDS: Final[dict[str, sa.types.TypeEngine[Any]]] = {
+_SWAP_FIELDS: Final = {
     "room_id": ID,
     "old_message_id": sa.BigInteger(),
     "new_message_id": sa.BigInteger(),
@@ -117,7 +117,7 @@ def _build_record_unlocked() -> sa.Select[Any]:
 
     This is for PostgreSQL only, because SQLite allows no UPDATE or DELETE in a WITH clause.
     """
-    fields = _SWAP_FIELDS | {
+    fields: dict[str, Any] = _SWAP_FIELDS | {
         "number": sa.Integer(),
         "swaps_board": sa.Boolean(),
         "message_ids": sa.ARRAY(sa.Text()),
