@@ -43,7 +43,7 @@ Codemojex sheds load when polling falls behind. The rate-limited bot drops messa
 Stall: writers are blocked for {plan.stall_s:g} s during a flood of {plan.stall_rate} guesses/s.
 Crash: SIGKILL at the worst moment, just after the bot acknowledges {plan.quiet_groups} guesses.
 The bot is restarted immediately, and Valkey keeps running as an external server.
-See docs/scaling.md for the method and its limitations."""
+See benchmarks/README.md for the method and its limitations."""
 _RESULTS: Final = Path(__file__).parents[1] / "results"
 _MINUTES_PER_BOT: Final = 4.7
 
