@@ -29,6 +29,13 @@ UPDATE players SET reported_zone = (
 WHERE chosen_zone IS NULL AND reported_zone IS NULL
     AND tg_user_id IN (SELECT tg_chat_id FROM chats WHERE is_private AND digest_hour IS NOT NULL)
 """
+_COPY_FIRST_BOARDS = """
+INSERT INTO outbox_messages (id, chat_id, thread_id, body, created_ms)
+SELECT 'NOT' || substr(rooms.id, 4), rooms.chat_id, rooms.thread_id, :board, max(created_ms) + 1
+FROM outbox_messages JOIN rooms USING (chat_id, thread_id)
+WHERE body LIKE :old_board GROUP BY rooms.id
+"""
+_REPLACE_FIRST_BOARDS = "UPDATE outbox_messages SET body = :call WHERE body LIKE :old_board"
 
 
 def upgrade() -> None:
@@ -46,12 +53,22 @@ def upgrade() -> None:
     op.drop_column("rounds", "night_ms")
     op.drop_column("rounds", "is_game_night")
     op.execute(_PIN_REMINDERS)
+    _split_calls_from_boards()
     # Quotes within a JSON string are escaped, so these patterns match only keys.
     op.execute(
         sa.text(
             "UPDATE outbox_messages SET body = replace(replace(body, :a, :new_a), :b, :new_b)"
         ).bindparams(a='"evening":', new_a='"tonight":', b='"night":', new_b='"next_night":')
     )
+
+
+def _split_calls_from_boards() -> None:
+    """An unsent first board used to contain its night's call, which is now a message of its own."""
+    old_board = '%"opens_game_night":true%'
+    board = '{"kind": "board_update", "opens_game_night": true}'  # its space differs from the above
+    call = '{"kind": "night_call", "is_playing": false}'
+    op.execute(sa.text(_COPY_FIRST_BOARDS).bindparams(old_board=old_board, board=board))
+    op.execute(sa.text(_REPLACE_FIRST_BOARDS).bindparams(old_board=old_board, call=call))
 
 
 def _create_table() -> sa.Table:

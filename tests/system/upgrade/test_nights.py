@@ -7,13 +7,13 @@ from typing import Any, Final
 
 import pytest
 
-from engine.game.messages import NightCall, NightChosen, NightOver
+from engine.game.messages import BoardUpdate, NightCall, NightChosen, NightOver
 from engine.game.settings import Setting
 from engine.service.core.context import Services
 from engine.service.core.directory import register_room
 from engine.service.play.nights.views import read_call
 from engine.store import leaderboards
-from testbed.room import ANA, BEN, Room
+from testbed.room import ANA, BEN, Room, unsent
 from tests.engine.service.nights.playing import NIGHTLY, finish_night, list_table, run_nights, win
 from tests.system.upgrade.record import PAUSED_TG_CHAT_ID, SAMPLES
 
@@ -38,6 +38,10 @@ def samples(request: pytest.FixtureRequest) -> dict[str, Any]:
     first |= night | {"opened_ms": opened_ms, "ended_ms": opened_ms + 1}
     second |= night | {"opened_ms": opened_ms, "minutes": 60, "remaining_ms": LEFT_MS}
     second["deadline_ms"] = None if is_paused else now_ms + LEFT_MS
+    if request.param == "unsent call":
+        body = '{"is_new":false,"opens_game_night":true,"kind":"board_update"}'
+        message = {"id": "NOT0000000000A", "chat_id": room["chat_id"], "thread_id": 0, "body": body}
+        rows["outbox_messages"] = [message | {"created_ms": now_ms}]
     if request.param.endswith("break"):
         rows["rounds"].remove(second)
         due_ms = opened_ms + 20 * MINUTE_MS
@@ -82,6 +86,13 @@ async def test_night_goes_on_and_the_next_one_calls_its_players(
     assert await run_nights(room)
     _, called = await read_call(services, await register_room(services, room.location))
     assert set(called) == {ANA, BEN}
+
+
+@pytest.mark.parametrize("samples", ["unsent call"], indirect=True)
+async def test_unsent_first_board_is_preceded_by_its_call(services: Services) -> None:
+    messages = sorted(await unsent(services), key=lambda message: message.created_ms)
+    expected = [NightCall(is_playing=False), BoardUpdate(opens_game_night=True)]
+    assert [message.content for message in messages] == expected
 
 
 @pytest.mark.parametrize("samples", ["abandoned round", "abandoned break"], indirect=True)
