@@ -29,9 +29,14 @@ async def claim_data_dir(settings: Settings, *, is_chosen: bool) -> None:
         ProgramError: If the default data directory has no game, but the remembered one does.
     """
     link = _find_link(settings)
-    if link is None or settings.database_url is not None:
+    if link is None:
         return
     here = settings.data_dir.absolute()
+    if settings.database_url is not None:
+        if link.resolve() == here.resolve():  # the game has moved to that database
+            with suppress(OSError):
+                link.unlink()
+        return
     if os.access(link / SQLITE_FILE, os.R_OK):
         if is_chosen:
             return

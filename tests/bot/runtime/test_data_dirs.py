@@ -127,6 +127,17 @@ async def test_restore_elsewhere_is_refused_only_while_the_game_is_moved_aside(
     reject_stray_restore(second.model_copy(update={"telegram_token": SecretStr("7:other")}))
 
 
+async def test_restore_elsewhere_is_allowed_after_the_move_to_postgresql(
+    start: Start, tmp_path: Path
+) -> None:
+    first, second = (load_settings(tmp_path / name).for_up() for name in ("first", "second"))
+    await start("first")
+    moved = first.model_copy(update={"database_url": SecretStr("postgresql://localhost/game")})
+    await claim_data_dir(moved, is_chosen=False)
+    shutil.rmtree(first.data_dir)
+    reject_stray_restore(second)
+
+
 async def test_empty_directory_is_refused_after_a_restore_elsewhere(
     start: Start, tmp_path: Path
 ) -> None:
