@@ -51,8 +51,8 @@ async def add_account(services: Services, tg_user_id: int) -> None:
 
 
 def _append(file: Path, lines: list[str]) -> None:
-    # The line break comes first, because a power failure may have cut the last line short.
-    text = "".join(f"\n{line}" for line in lines)
+    # A line break also comes first, because a power failure may have cut the last line short.
+    text = "\n".join(["", *lines, ""])
     file.parent.mkdir(parents=True, exist_ok=True)
     with file.open("ab") as log:
         log.write(text.encode())
