@@ -63,7 +63,7 @@ def upgrade() -> None:
 
 
 def _split_calls_from_boards() -> None:
-    """An unsent first board used to contain its night's call, which is now a message of its own."""
+    """Turn each unsent first board, which contained its night's call, into a call and a board."""
     old_board = '%"opens_game_night":true%'
     board = '{"kind": "board_update", "opens_game_night": true}'  # its space differs from the above
     call = '{"kind": "night_call", "is_playing": false}'

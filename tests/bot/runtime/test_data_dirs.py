@@ -132,8 +132,7 @@ async def test_restore_elsewhere_is_allowed_after_the_move_to_postgresql(
 ) -> None:
     first, second = (load_settings(tmp_path / name).for_up() for name in ("first", "second"))
     await start("first")
-    moved = first.model_copy(update={"database_url": SecretStr("postgresql://localhost/game")})
-    await claim_data_dir(moved, is_chosen=False)
+    await start("first", database_url=SecretStr("postgresql://localhost/game"))
     shutil.rmtree(first.data_dir)
     reject_stray_restore(second)
 
