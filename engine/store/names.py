@@ -8,8 +8,8 @@ import sqlalchemy as sa
 from engine.game.model import NO_NAME, Ban
 from engine.ids import PlayerId, RoundId
 from engine.store.bans import hash_account
-from engine.store.statements import Connection, is_in, look_up
-from engine.store.tables import bans, players, rooms, rounds, standings
+from engine.store.statements import Connection, is_in, look_up, select_by_key
+from engine.store.tables import ID, bans, players, rooms, rounds, standings
 
 
 def _select_bans_of_round(round_id: sa.ColumnElement[str]) -> sa.Select[tuple[str, str, int]]:
@@ -30,8 +30,9 @@ def has_bans(round_id: sa.ColumnElement[str]) -> sa.Label[bool]:
 
 
 _BANS: Final = _select_bans_of_round(sa.bindparam("round_id"))
-_LAST_SEQ: Final = sa.select(standings.c.last_seq).where(
-    standings.c.round_id == sa.bindparam("round_id"), standings.c.player_id == players.c.id
+_LAST_SEQ: Final = select_by_key(
+    standings.c.last_seq,
+    {standings.c.round_id: sa.bindparam("round_id", type_=ID), standings.c.player_id: players.c.id},
 )
 _SELECT_PLAYERS: Final = sa.select(
     players.c.id,

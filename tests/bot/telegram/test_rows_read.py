@@ -16,6 +16,7 @@ from bot.composition import process
 from bot.settings import Settings
 from engine import redis_keys
 from engine.service.core.context import Services
+from engine.store import guesses, names
 from engine.store.tables import metadata
 from testbed import large_tables
 from testbed.fake_telegram import Chat, FakeTelegram
@@ -32,6 +33,12 @@ pytestmark = [pytest.mark.slow, pytest.mark.real_calendar, on_postgres]
 _FLOOD_SIZE: Final = 4_000
 _NEW_PLAYERS: Final = 200
 _CONSOLE_PAGES: Final = ("", "?search=ab", "?kind=paused", "dead", "history", "room?room={}")
+_CROWD_SIZE: Final = 3_000
+_ADD_CROWD: Final = (
+    "INSERT INTO standings SELECT '{round_id}', id, 1, 10, 1, 1 FROM players",
+    """INSERT INTO daily_members SELECT chat_id, players.id, room_id, 1, 1, 2
+    FROM players, rounds JOIN rooms ON rooms.id = room_id WHERE rounds.id = '{round_id}'""",
+)
 _COUNT_ROWS_READ: Final = sa.text("""
 SELECT relname, seq_tup_read + (
     SELECT sum(idx_tup_read) FROM pg_stat_user_indexes WHERE relid = tables.relid)
@@ -65,7 +72,7 @@ class Game:
 
     async def play_round(self) -> None:
         (group,) = await open_groups(self.telegram, 1)
-        await self._play_and_win(group)
+        await self.play_and_win(group)
         for command in ("/guesses", "/me", "/top"):
             await group.send(group.owner, command)
 
@@ -74,7 +81,7 @@ class Game:
         for command in ("/gamenight", "/newgame"):
             await group.send(group.owner, command)
             await self._wait_until_idle()
-            await self._play_and_win(group)
+            await self.play_and_win(group)
         await group.send(group.owner, "/endgame")
         await group.wait_for("Game night is over")
 
@@ -103,7 +110,7 @@ class Game:
                 path, _, query = page.format(room_id).partition("?")
                 await read(client, path, **dict([query.split("=")] if query else []))
 
-    async def _play_and_win(self, group: Chat) -> None:
+    async def play_and_win(self, group: Chat) -> None:
         await win(self.settings, group, self.telegram.user("Ben"), group.owner)
         await self._wait_until_idle()
 
@@ -178,6 +185,26 @@ async def test_tables_that_have_grown_since_their_plans_were_made(
     await large_tables.fill(migrated_database_url, 3_000, analyzes=False)
     await wait_until(is_analyzed, "the worker has analyzed the tables", poll_ms=200)
     await check_rows_read(game, 3_000)
+
+
+async def test_round_with_thousands_of_players(game: Game, migrated_database_url: str) -> None:
+    """The statistics say that a round has one player, and that a group has one daily member."""
+    await large_tables.fill(migrated_database_url, _CROWD_SIZE)
+    (group,) = await open_groups(game.telegram, 1)
+    round_ = await read_round(game.settings, group)
+    for statement in _ADD_CROWD:
+        await game.execute(statement.format(round_id=round_.id))
+
+    async def read_standings() -> None:
+        player_id = (await game.execute("SELECT max(player_id) FROM standings")).scalar()
+        async with game.services.database.reading() as sql:
+            for _ in range(10):  # the sixth call gets the cached plan
+                assert await guesses.count_guesses_of(sql, round_.id, player_id) == 1
+                await guesses.list_latest_of(sql, round_.id, player_id)
+                await names.read_shown_names(sql, round_.id, [player_id])
+
+    assert (await game.count_rows("standings", read_standings()))["standings"] < 100
+    assert (await game.count_rows("win", game.play_and_win(group))).total() < 10 * _CROWD_SIZE
 
 
 @pytest.fixture
