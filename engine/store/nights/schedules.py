@@ -10,7 +10,7 @@ from engine.game.messages import NextNight
 from engine.game.model import Room
 from engine.game.nights import NightTime
 from engine.ids import ChatId
-from engine.store.statements import Connection, insert_rows, is_in, replace_conflicts
+from engine.store.statements import Connection, insert_rows, is_in, replace_conflicts, select_due
 from engine.store.tables import chats, game_nights
 
 _MAX_DELAY_MS: Final = 30 * 60_000
@@ -52,14 +52,8 @@ _SELECT: Final = sa.select(
 ).join(chats)
 _SELECT_OF_CHAT: Final = _SELECT.where(game_nights.c.chat_id == sa.bindparam("chat_id"))
 _LOCK: Final = _SELECT_OF_CHAT.with_for_update(of=game_nights)
-_IS_DUE: Final = (game_nights.c.due_ms <= sa.bindparam("now_ms")) | (
-    game_nights.c.due_ms > sa.bindparam("horizon_ms")
-)
-_SELECT_DUE: Final = (
-    _SELECT.where(_IS_DUE, ~is_in(game_nights.c.chat_id, "skipped_ids"))
-    .order_by(game_nights.c.due_ms)
-    .limit(sa.bindparam("limit", type_=sa.Integer))
-)
+_SELECT_UNSKIPPED: Final = _SELECT.where(~is_in(game_nights.c.chat_id, "skipped_ids"))
+_SELECT_DUE: Final = select_due(_SELECT_UNSKIPPED, game_nights.c.due_ms)
 _UPDATE: Final = sa.update(game_nights).where(game_nights.c.chat_id == sa.bindparam("of_chat"))
 
 
