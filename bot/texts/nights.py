@@ -21,7 +21,7 @@ def render_call(
     """Render the call, with a mention for each player. ``is_playing`` means a round was running."""
     ends = render_time_of_day(tonight.ends_ms, tonight.time_zone)
     lines = [translator.text("night_call", time=ends)]
-    if is_playing:
+    if is_playing and tonight.next_round_ms is None:  # a delayed call may arrive in a break
         lines.append(translator.text("night_call_playing"))
     if players:
         names = translator.render_list(map(_mention, players))

@@ -16,7 +16,7 @@ from testbed.waiting import wait_until
 from tests.bot.running import RunBot, wait_until_idle
 from tests.bot.telegram.clock import Clock
 from tests.bot.telegram.daily import solve, solve_from_card
-from tests.bot.telegram.guessing import choose, open_menu
+from tests.bot.telegram.guessing import choose, hold_messages, open_menu
 from tests.bot.telegram.nights import go_to, set_night, win
 
 pytestmark = pytest.mark.usefixtures("no_chat_limits", "quick_timers")
@@ -302,6 +302,22 @@ async def test_player_turns_the_reminder_on_below_the_daily_result(
     await chat.press(ana, reminder, "Daily puzzle")
     await chat.wait_for("🧩")
     telegram.assert_clean()
+
+
+@pytest.mark.parametrize("is_night_over", [False, True])
+async def test_delayed_call_arrives_in_a_break_but_not_after_the_night(
+    bot: Settings, services: Services, group: Chat, ana: User, *, is_night_over: bool
+) -> None:
+    await start_round(bot, group, ana)
+    async with hold_messages(group.telegram, services.redis):
+        for command in ["/gamenight", "/endgame"] + ["/endgame"] * is_night_over:
+            await group.send(ana, command)
+            await wait_until_idle(group.telegram, services.redis)
+    await wait_until_idle(group.telegram, services.redis)
+    calls = [each.text for each in group.sent if "Game night has begun" in each.text]
+    assert len(calls) == (0 if is_night_over else 1)
+    assert "The running round" not in "".join(calls)
+    assert sum("Game night is over" in each.text for each in group.sent) == is_night_over
 
 
 @pytest.mark.usefixtures("bot")
