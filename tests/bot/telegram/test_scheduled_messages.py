@@ -321,6 +321,18 @@ async def test_delayed_call_arrives_in_a_break_but_not_after_the_night(
 
 
 @pytest.mark.usefixtures("bot")
+async def test_delayed_calls_of_two_nights_ring_once(
+    services: Services, group: Chat, ana: User
+) -> None:
+    async with hold_messages(group.telegram, services.redis):
+        for command in ("/gamenight", "/endgame", "/endgame", "/gamenight"):
+            await group.send(ana, command)
+            await wait_until_idle(group.telegram, services.redis)
+    await wait_until_idle(group.telegram, services.redis)
+    assert sum("Game night has begun" in each.text for each in group.sent) == 1
+
+
+@pytest.mark.usefixtures("bot")
 async def test_greeting_and_adminhelp_name_game_night(group: Chat) -> None:
     await group.set_status(group.telegram.bot, "member")
     assert "game night" in (await group.wait_for("Welcome")).text
