@@ -60,6 +60,7 @@ def test_failed_check_fails_the_tour(capsys: pytest.CaptureFixture[str]) -> None
     assert "FAILED  Broken: 2" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("option", "code"), [("--help", 0), ("--tuor", 2)])
 def test_help_or_unknown_option_prints_usage_instead_of_starting(option: str, code: int) -> None:
     command = [sys.executable, "-m", "demo", option]

@@ -13,8 +13,9 @@ from sqlalchemy import text
 from engine.store.database import Database
 from migrations.run import upgrade
 
+BOTH_DATABASES = ["sqlite", pytest.param("postgres", marks=pytest.mark.slow)]
 on_postgres = pytest.mark.parametrize("migrated_database_url", ["postgres"], indirect=True)
-on_both = pytest.mark.parametrize("migrated_database_url", ["sqlite", "postgres"], indirect=True)
+on_both = pytest.mark.parametrize("migrated_database_url", BOTH_DATABASES, indirect=True)
 
 
 async def migrate(url: str) -> None:

@@ -1,4 +1,4 @@
-"""A pytest plugin that runs slow tests first, or reports how many were deselected."""
+"""A pytest plugin that marks variants as slow, runs slow tests first, and counts skipped ones."""
 
 from collections.abc import Generator, Sequence
 from typing import Any, Final
@@ -6,7 +6,19 @@ from typing import Any, Final
 import pytest
 
 _LEFT_OUT: Final = pytest.StashKey[int]()
+_FIRST_IDS: Final = pytest.StashKey[dict[str, str]]()
 _COSTLY_SERVERS: Final = ("postgres", "program_server", "shared_browser")
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Leave only the first case of each ``slow_variants`` test in the main suite."""
+    callspec = getattr(item, "callspec", None)
+    if callspec and item.get_closest_marker("slow_variants"):
+        first_id = item.parent.stash.setdefault(_FIRST_IDS, {}).setdefault(
+            item.originalname, callspec.id
+        )
+        if callspec.id != first_id:
+            item.add_marker(pytest.mark.slow)
 
 
 @pytest.hookimpl(trylast=True)

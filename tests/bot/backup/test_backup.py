@@ -31,6 +31,8 @@ from tests.support.corruption import zero_page
 from tests.support.services import claim, queue_updates
 from tests.system.upgrade.record_backup import BACKUPS
 
+pytestmark = pytest.mark.slow_variants
+
 Change = Callable[[bytes], bytes]
 
 PLAYERS: Final = [Account(number, f"Player {number}") for number in range(1, 9)]
@@ -100,6 +102,7 @@ async def test_restore_keeps_each_accepted_guess_once(
     assert round_.guess_count == len(request_ids)
 
 
+@pytest.mark.slow
 async def test_backup_of_version_0_2_is_restored_with_its_queued_guesses(
     program_server: Popen[str], tmp_path: Path
 ) -> None:
@@ -112,6 +115,7 @@ async def test_backup_of_version_0_2_is_restored_with_its_queued_guesses(
         assert (await Room(services).round()).guess_count == 50
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("snapshot", [b"REDIS", b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\nb\r\n"])
 async def test_backup_whose_snapshot_is_truncated_or_holds_commands_is_rejected(
     program_server: Popen[str], tmp_path: Path, snapshot: bytes
@@ -153,6 +157,7 @@ async def test_running_bots_rounds_end_silently_and_a_stopped_bots_go_on(
         assert await services.guesses.count_jobs() == 4
 
 
+@pytest.mark.slow
 async def test_player_who_is_deleted_between_the_two_copies_stays_deleted(
     program_server: Popen[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -177,6 +182,7 @@ async def test_player_who_is_deleted_between_the_two_copies_stays_deleted(
             assert MIRA.name not in (await sql.execute(select(players.c.name))).scalars().all()
 
 
+@pytest.mark.slow
 async def test_any_folder_can_hold_the_backup_and_the_data(
     program_server: Popen[str], tmp_path: Path
 ) -> None:
@@ -193,6 +199,7 @@ async def test_any_folder_can_hold_the_backup_and_the_data(
     assert done.out.endswith(": 1 group, 0 guesses\n")
 
 
+@pytest.mark.slow
 async def test_check_verifies_a_backup_while_the_bot_runs(
     program_server: Popen[str], tmp_path: Path
 ) -> None:
@@ -209,6 +216,7 @@ async def test_check_verifies_a_backup_while_the_bot_runs(
     assert re.fullmatch(line, intact.out)
 
 
+@pytest.mark.slow
 async def test_backup_of_a_running_bot_needs_no_server_on_the_path(
     program_server: Popen[str], tmp_path: Path
 ) -> None:
@@ -219,6 +227,7 @@ async def test_backup_of_a_running_bot_needs_no_server_on_the_path(
     assert "CODEMOJEX_VALKEY_SERVER is invalid" in done.error
 
 
+@pytest.mark.slow
 async def test_backup_is_not_written_to_the_working_directory_of_a_container(
     program_server: Popen[str], tmp_path: Path
 ) -> None:
@@ -244,6 +253,7 @@ def intact_backup(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder / "game.zip"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("member", "change", "reason"),
     [
@@ -292,6 +302,7 @@ async def test_corrupt_backup_is_rejected_with_one_line_error(
     assert not (tmp_path / HOME).exists()
 
 
+@pytest.mark.slow
 async def test_corrupt_database_is_neither_backed_up_nor_restored(
     program_server: Popen[str], migrated_sqlite: str, tmp_path: Path
 ) -> None:
@@ -309,6 +320,7 @@ async def test_corrupt_database_is_neither_backed_up_nor_restored(
     assert not (tmp_path / HOME).exists()
 
 
+@pytest.mark.slow
 async def test_blocks_survive_a_restore(program_server: Popen[str], tmp_path: Path) -> None:
     async with open_home(tmp_path / HOME):
         await run(program_server, tmp_path, {}, "block", "--yes", "-1001234567890")

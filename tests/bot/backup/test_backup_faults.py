@@ -177,6 +177,7 @@ async def test_restore_onto_a_full_disk_changes_nothing(
     await check_restore(program_server, target)
 
 
+@pytest.mark.slow
 async def test_restore_writes_nothing_beside_the_backup(
     program_server: Popen[str], tmp_path: Path
 ) -> None:

@@ -22,6 +22,8 @@ from migrations.run import apply_migrations, open_transaction
 from testbed.servers.postgres import PostgresServer
 from tests.support.databases import on_both
 
+pytestmark = pytest.mark.slow
+
 PIECES: Final = [
     *("", " ", "\t", ",", ";", '"', '""', "'", "\n", "\r", "\r\n", "\\", "\\N", "\n\\.\n"),
     *("NULL", "007", "1e3", "t", "é", "🍉", "👨‍👩‍👧", "\u2028", "\ufeff", "\x1a", "\x85"),
@@ -92,7 +94,6 @@ async def test_random_rows_are_restored_unchanged(
             assert await read_rows(copy) == rows
 
 
-@pytest.mark.slow
 async def test_migration_restore_and_backup_outlast_the_servers_transaction_timeout(
     postgres: PostgresServer,
 ) -> None:

@@ -148,6 +148,7 @@ def logged_room(services: Services, tmp_path: Path) -> Room:
     return Room(replace(services, deletion_log=tmp_path / LOG))
 
 
+@pytest.mark.slow
 @on_both
 @pytest.mark.parametrize("is_ignored_again", [False, True])
 async def test_name_of_an_ignored_user_who_never_guessed_stays_erased(
@@ -171,6 +172,7 @@ async def test_name_of_an_ignored_user_who_never_guessed_stays_erased(
     assert sorted(names) == [BEN.name, BEN.name, NO_NAME, NO_NAME]
 
 
+@pytest.mark.slow
 @on_both
 async def test_player_who_came_back_keeps_her_new_games_and_name(logged_room: Room) -> None:
     services = logged_room.services
@@ -208,6 +210,7 @@ async def test_player_is_deleted_although_the_log_cannot_be_written(
     assert VERA.name not in await dump_rows(services)
 
 
+@pytest.mark.slow
 async def test_restore_changes_nothing_if_the_log_is_unreadable(
     program_server: Popen[str], tmp_path: Path
 ) -> None:

@@ -57,6 +57,7 @@ async def test_keys_are_saved_in_the_order_in_which_work_moves(
     assert (len(keys), keys[-2:]) == (1_003, jobs)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "line",
     [

@@ -16,6 +16,8 @@ from tests.bot.cli import program
 from tests.bot.running import HOME, RunBot, open_home
 from tests.bot.web.console.client import SETTINGS, make_token, serve_console
 
+pytestmark = pytest.mark.slow
+
 
 async def test_polling_bot_serves_the_console_and_open_streams_do_not_delay_shutdown(
     program_server: Popen[str], run_bot: RunBot, tmp_path: Path

@@ -19,6 +19,8 @@ from migrations.run import _config, open_transaction
 from tests.bot.cli.program import run
 from tests.bot.running import HOME, open_home
 
+pytestmark = pytest.mark.slow
+
 TAP = {
     "update_id": 7,
     "callback_query": {
@@ -69,7 +71,6 @@ async def test_migration_moves_taps_only_from_the_old_schema(
     assert await services.updates.count_jobs() == 1 - len(journal)
 
 
-@pytest.mark.slow
 async def test_restore_moves_taps(program_server: Popen[str], tmp_path: Path) -> None:
     async with open_home(tmp_path / HOME) as services:
         await queue_tap(services)

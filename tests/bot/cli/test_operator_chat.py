@@ -23,6 +23,7 @@ def create_environment(telegram: FakeTelegram, chat_number: int) -> dict[str, st
     }
 
 
+@pytest.mark.slow
 async def test_startup_fails_if_the_operator_never_started_the_bot(
     program_server: Popen[str], telegram: FakeTelegram, tmp_path: Path
 ) -> None:
@@ -67,6 +68,7 @@ async def test_game_runs_although_the_operator_blocked_the_bot(
         await wait_until(lambda: telegram.calls["getUpdates", 200], "the bot polls")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("record", ["in Redis", "on disk"])
 async def test_crash_loop_raises_only_one_alert(
     program_server: Popen[str], telegram: FakeTelegram, redis_url: str, tmp_path: Path, record: str

@@ -20,6 +20,7 @@ async def test_help_groups_the_commands(program_server: Popen[str], tmp_path: Pa
     assert done.out.index("Control rooms") < done.out.index("drain") < done.out.index("Back up")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["", "rooms"])
 async def test_short_help_works_and_shows_flags_without_a_value(
     program_server: Popen[str], tmp_path: Path, command: str

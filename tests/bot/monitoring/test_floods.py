@@ -113,6 +113,7 @@ async def test_peak_saved_by_release_0_25_is_still_reported(
     assert "It sent 18,000 updates/min (600 dropped)" in await reporter.read_next_report()
 
 
+@pytest.mark.slow
 async def test_bot_without_an_operator_chat_records_floods(
     services: Services, run_bot: RunBot, monkeypatch: pytest.MonkeyPatch
 ) -> None:

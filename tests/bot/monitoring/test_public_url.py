@@ -17,6 +17,8 @@ from testbed.ports import reserve_port
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot, choose_public_address
 
+pytestmark = pytest.mark.slow
+
 
 async def is_alert_due_after_restart(services: Services, address: str) -> bool | None:
     """Return None if the state of the URL is unknown, which neither fires nor resolves."""

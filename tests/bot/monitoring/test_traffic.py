@@ -51,6 +51,7 @@ async def read(services: Services, limit: int = 20, search: str = "") -> Overvie
     return await read_overview(services, RoomFilter(search), limit)
 
 
+@pytest.mark.slow
 async def test_each_kind_of_rejection_counts_once_and_ranks_its_room_first(
     services: Services, group: Chat, ben: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -96,6 +97,7 @@ async def test_traffic_of_a_blocked_forum_is_shown_by_topic_across_processes(
     assert overview.traffic_without_room == [stray]
 
 
+@pytest.mark.slow
 async def test_room_without_a_backlog_is_idle_only_if_it_sends_nothing(
     services: Services, group: Chat
 ) -> None:
@@ -144,6 +146,7 @@ async def queue_presses(services: Services, tg_chat_id: int, thread_id: int, cou
     await services.updates.enqueue_many(jobs, lane_cap=NO_CAP)
 
 
+@pytest.mark.slow
 @on_both
 @pytest.mark.parametrize("count", [40, 4_000])
 async def test_queued_updates_are_counted_for_their_own_topic(

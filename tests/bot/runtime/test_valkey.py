@@ -85,6 +85,7 @@ async def test_acknowledged_writes_survive_sigkill_under_load(
         assert answered <= await read_keys(server)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="prlimit is only available on Linux")
 async def test_server_exits_on_a_full_disk_and_recovers_once_space_is_freed(
     tmp_path: Path,
@@ -102,6 +103,7 @@ async def test_server_exits_on_a_full_disk_and_recovers_once_space_is_freed(
         assert answered <= await read_keys(server)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("accident", "error"),
     [(signal.SIGKILL, "exited"), (signal.SIGSTOP, "did not respond"), (None, "no longer exists")],

@@ -59,6 +59,7 @@ def start_and_read_keys(data_dir: Path) -> set[bytes]:
         return set(cast("list[bytes]", client.keys()))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "damage"),
     [

@@ -26,6 +26,7 @@ from tests.support.samples import SCORE
 pytestmark = pytest.mark.usefixtures("no_chat_limits", "no_deletions", "bot")
 
 
+@pytest.mark.slow
 async def test_confirmation_and_board_overtake_replies_in_other_topics(
     telegram: FakeTelegram, bot: Settings, redis: Redis, ana: User, ben: User
 ) -> None:
@@ -55,6 +56,7 @@ async def test_replies_are_merged_within_each_comment_thread(
         assert group.list_comments(post)[-1].text.count(f"Reader {post.id}") == 2
 
 
+@pytest.mark.slow
 async def test_commands_in_different_reply_chains_share_one_reply(
     redis: Redis, group: Chat, ben: User
 ) -> None:
@@ -66,6 +68,7 @@ async def test_commands_in_different_reply_chains_share_one_reply(
     assert len(group.sent) == 1
 
 
+@pytest.mark.slow
 async def test_players_learn_their_code_although_a_later_round_was_stopped_too(
     bot: Settings, redis: Redis, group: Chat, ana: User
 ) -> None:
@@ -79,6 +82,7 @@ async def test_players_learn_their_code_although_a_later_round_was_stopped_too(
     assert right in own.text.replace("\u200e", "")
 
 
+@pytest.mark.slow
 async def test_next_board_does_not_wait_for_rounds_stopped_in_other_topics(
     telegram: FakeTelegram, bot: Settings, redis: Redis, ana: User
 ) -> None:
@@ -96,6 +100,7 @@ async def test_next_board_does_not_wait_for_rounds_stopped_in_other_topics(
     assert [is_board(each.text) for each in forum.sent[:4]] == [True, False, False, True]
 
 
+@pytest.mark.slow
 async def test_menu_edit_behind_a_full_batch_is_retried_after_a_timeout(
     services: Services, bot: Settings, redis: Redis, group: Chat, ana: User
 ) -> None:
@@ -110,6 +115,7 @@ async def test_menu_edit_behind_a_full_batch_is_retried_after_a_timeout(
     await wait_until(lambda: any(each.is_edit for each in group.sent), "the menu is edited")
 
 
+@pytest.mark.slow
 async def test_overtaken_messages_do_not_say_that_a_resumed_game_is_paused(
     telegram: FakeTelegram, redis: Redis, group: Chat, ana: User
 ) -> None:
@@ -125,6 +131,7 @@ async def test_overtaken_messages_do_not_say_that_a_resumed_game_is_paused(
     assert "paused" not in stopped.text
 
 
+@pytest.mark.slow
 async def test_resume_is_confirmed_in_a_chat_that_was_unreachable(
     services: Services, redis: Redis, group: Chat, ana: User
 ) -> None:
@@ -136,6 +143,7 @@ async def test_resume_is_confirmed_in_a_chat_that_was_unreachable(
     await group.wait_for("resumed the game")
 
 
+@pytest.mark.slow
 async def test_alternating_rules_and_board_reposts_the_board_silently(
     bot: Settings, redis: Redis, group: Chat, ben: User
 ) -> None:
@@ -183,6 +191,7 @@ async def test_board_lists_twelve_guesses_from_one_batch(
     assert [guess for guess in guesses if guess not in board.text.replace("\u200e", "")] == []
 
 
+@pytest.mark.slow
 async def test_board_summary_counts_every_guess_and_player_of_several_batches(
     bot: Settings, redis: Redis, group: Chat
 ) -> None:

@@ -19,7 +19,7 @@ from tests.bot.telegram.blocking import block, has_bot_left, wait_until_left
 from tests.support.databases import on_both
 from tests.support.services import count_rows, queue_updates
 
-pytestmark = pytest.mark.usefixtures("no_chat_limits")
+pytestmark = [pytest.mark.usefixtures("no_chat_limits"), pytest.mark.slow_variants]
 
 
 @pytest.fixture(autouse=True)
@@ -64,6 +64,7 @@ async def test_blocked_forum_is_left_and_ignored_until_it_is_unblocked(
     assert not has_bot_left(forum)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "notices", [("migrate_to_chat_id", "migrate_from_chat_id"), ("migrate_from_chat_id",), ()]
 )
@@ -78,6 +79,7 @@ async def test_block_follows_a_group_that_is_upgraded_while_the_bot_is_down(
     assert await read_blocked_groups(services) == {small.id: large.id, large.id: large.id}
 
 
+@pytest.mark.slow
 async def test_bot_stays_in_a_blocked_basic_group_so_that_the_block_follows_its_upgrade(
     services: Services, telegram: FakeTelegram, run_bot: RunBot, ana: User
 ) -> None:

@@ -53,6 +53,7 @@ async def test_queued_guesses_of_an_ignored_player_are_shown_without_the_name(
     assert "Ben" not in "".join(sent.text for sent in group.sent[seen:])
 
 
+@pytest.mark.slow
 async def test_summary_of_a_burst_does_not_name_an_ignored_player(
     bot: Settings, services: Services, group: Chat, ana: User, ben: User
 ) -> None:

@@ -13,7 +13,7 @@ from testbed.waiting import wait_until
 from tests.bot.running import RunBot, wait_until_idle
 from tests.bot.telegram.guessing import choose, hold_messages, open_menu
 
-pytestmark = pytest.mark.usefixtures("no_chat_limits")
+pytestmark = [pytest.mark.usefixtures("no_chat_limits"), pytest.mark.slow_variants]
 
 
 async def test_paused_board_hides_deadline_and_is_reposted_with_buttons_on_resume(

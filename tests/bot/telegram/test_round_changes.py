@@ -48,6 +48,7 @@ async def send_late(services: Services, bot: Settings, chat: Chat, *contents: Me
             work.send(room, content)
 
 
+@pytest.mark.slow
 async def test_first_board_and_round_over_message_are_resent_if_lost(
     bot: Settings, group: Chat, ana: User
 ) -> None:
@@ -59,6 +60,7 @@ async def test_first_board_and_round_over_message_are_resent_if_lost(
     group.telegram.assert_clean()
 
 
+@pytest.mark.slow
 async def test_daily_puzzle_result_is_resent_if_lost(
     telegram: FakeTelegram, bot: Settings, ana: User
 ) -> None:
@@ -71,6 +73,7 @@ async def test_daily_puzzle_result_is_resent_if_lost(
     await private.wait_for("with your first guess!")
 
 
+@pytest.mark.slow
 async def test_unconfirmed_round_over_message_is_sent_seven_times_in_five_minutes(
     services: Services, bot: Settings, group: Chat, ana: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -90,6 +93,7 @@ async def test_unconfirmed_round_over_message_is_sent_seven_times_in_five_minute
     assert skipped_ms / _STRETCH > 300_000
 
 
+@pytest.mark.slow
 async def test_lost_score_in_a_private_chat_is_resent(
     telegram: FakeTelegram, bot: Settings, ana: User
 ) -> None:
@@ -106,6 +110,7 @@ async def test_lost_score_in_a_private_chat_is_resent(
     await wait_until(is_answered, "the score has its own message")
 
 
+@pytest.mark.slow
 async def test_lost_score_message_is_not_resent_to_group_after_round_ends(
     services: Services, bot: Settings, group: Chat, ana: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -212,6 +217,7 @@ async def test_round_end_drops_unsent_scores_but_keeps_reply_to_late_guess(
     assert not any("Mira" in sent.text for sent in group.sent)
 
 
+@pytest.mark.slow
 async def test_delayed_round_over_message_does_not_delete_next_board(
     services: Services, bot: Settings, redis: Redis, group: Chat, ana: User
 ) -> None:
@@ -232,6 +238,7 @@ async def test_delayed_round_over_message_does_not_delete_next_board(
     assert live_boards(group) == [board]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("bot")
 @pytest.mark.parametrize("is_in_comments", [False, True])
 async def test_delayed_round_over_message_is_posted_in_its_original_thread(
@@ -248,6 +255,7 @@ async def test_delayed_round_over_message_is_posted_in_its_original_thread(
     assert (stopped in group.list_comments(post)) == is_in_comments
 
 
+@pytest.mark.slow
 async def test_daily_puzzle_guess_is_not_shown_on_next_round_board(
     telegram: FakeTelegram, bot: Settings, redis: Redis, ana: User
 ) -> None:

@@ -76,6 +76,7 @@ async def test_only_the_call_and_the_last_message_notify_and_the_call_stays(
     group.telegram.assert_clean()
 
 
+@pytest.mark.slow
 async def test_call_mentions_five_members_and_nobody_who_has_left_without_a_notice(
     bot: Settings, services: Services, telegram: FakeTelegram, clock: Clock
 ) -> None:
@@ -95,6 +96,7 @@ async def test_call_mentions_five_members_and_nobody_who_has_left_without_a_noti
     assert departed.first_name not in call.text
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("bot")
 async def test_admin_starts_a_night_from_the_menu(group: Chat, ben: User) -> None:
     menu = await open_menu(group, group.owner)
@@ -116,6 +118,7 @@ async def test_night_is_announced_during_an_ordinary_round(
     assert not (await group.wait_for("Game night has begun")).is_silent
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("bot")
 async def test_nights_go_on_after_the_group_was_read_only(
     services: Services, group: Chat, clock: Clock
@@ -285,6 +288,7 @@ async def test_digest_says_if_tonight_is_game_night(
     assert "game night" not in (await group.wait_for("yesterday's puzzle")).text
 
 
+@pytest.mark.slow
 async def test_player_turns_the_reminder_on_below_the_daily_result(
     bot: Settings, services: Services, telegram: FakeTelegram, clock: Clock, ana: User
 ) -> None:

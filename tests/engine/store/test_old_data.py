@@ -108,6 +108,7 @@ async def open_upgraded(
         yield opened
 
 
+@pytest.mark.slow
 async def test_migration_preserves_best_guess_and_clues_of_open_round(
     redis_url: str, database_url: str
 ) -> None:
@@ -120,6 +121,7 @@ async def test_migration_preserves_best_guess_and_clues_of_open_round(
         assert "board_update" in body
 
 
+@pytest.mark.slow
 async def test_migration_keeps_unsent_round_over_message_and_drops_votes(
     redis_url: str, database_url: str
 ) -> None:
@@ -145,6 +147,7 @@ async def test_migration_preserves_player_visible_data(redis_url: str, database_
             assert room.channel_post_id is None
 
 
+@pytest.mark.slow
 async def test_migration_merges_topic_leaderboards(redis_url: str, database_url: str) -> None:
     upgrade = open_upgraded(redis_url, database_url, _TOPIC_LEADERBOARDS, revision="0012")
     async with upgrade as services, services.database.reading() as sql:
@@ -160,6 +163,7 @@ async def test_migration_merges_topic_leaderboards(redis_url: str, database_url:
         }
 
 
+@pytest.mark.slow
 async def test_migration_preserves_membership_expiry(redis_url: str, database_url: str) -> None:
     member = """
     INSERT INTO players (id, account_ref, name) VALUES ('ana', 1, 'Ana');
@@ -170,6 +174,7 @@ async def test_migration_preserves_membership_expiry(redis_url: str, database_ur
         assert (await sql.execute(text("SELECT renewed_ms FROM daily_members"))).scalar() == 123
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("zone", ["UTC", "Asia/Tokyo"])
 async def test_migration_marks_time_zone_as_unset_only_for_utc_groups(
     redis_url: str, database_url: str, zone: str
@@ -181,6 +186,7 @@ async def test_migration_marks_time_zone_as_unset_only_for_utc_groups(
     assert room.is_zone_chosen is (zone != "UTC")
 
 
+@pytest.mark.slow
 async def test_migration_makes_titles_searchable_and_names_unknown_groups(
     database_url: str,
 ) -> None:
@@ -198,6 +204,7 @@ async def test_migration_makes_titles_searchable_and_names_unknown_groups(
     await database.close()
 
 
+@pytest.mark.slow
 async def test_migration_rebuilds_search_keys(database_url: str) -> None:
     database = Database(database_url)
     async with open_transaction(database) as old:

@@ -8,6 +8,9 @@ from pathlib import Path
 from typing import Final
 
 import grimp
+import pytest
+
+pytestmark = pytest.mark.slow
 
 _ROOT: Final = Path(__file__).parents[3]
 _PACKAGES: Final = ("bot", "engine", "migrations")

@@ -5,6 +5,8 @@ import pytest
 from engine.service.core.directory import read_room_at
 from tests.system.restart.evening import Setup, StartEvening
 
+pytestmark = pytest.mark.slow_variants
+
 GROUP = Setup("group", {})
 in_each_way = pytest.mark.parametrize("code", ["type code", "tap code", "miniapp code"])
 

@@ -17,6 +17,8 @@ from tests.system.restart.evening import Evening, Setup, StartEvening
 from tests.system.restart.posting import Conditions, Outage, Poster
 from tests.system.restart.stepped_bot import UpdateMode
 
+pytestmark = pytest.mark.slow_variants
+
 in_both_modes = pytest.mark.parametrize("mode", ["polling", "webhook"])
 GROUP = Setup("group", {})
 

@@ -17,6 +17,8 @@ from tests.bot.cli.program import run
 from tests.bot.running import HOME
 from tests.system.upgrade.record_backup import BACKUPS, CEILING, TIME_ZONE, WINNER, play
 
+pytestmark = pytest.mark.slow
+
 VERSIONS: Final = sorted(file.stem for file in BACKUPS.glob("*.zip"))
 TAKEN_WHILE_RUNNING: Final = "0.5.0"
 """That release could not back up a stopped bot, so its restore scores the queued guess."""
@@ -64,7 +66,6 @@ async def test_released_backup_keeps_its_stars_settings_limits_and_queued_guess(
     await check_game(servers["REDIS_URL"], servers["DATABASE_URL"], queued_count)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("database_url", ["sqlite"], indirect=True)
 async def test_next_recorded_backup_holds_the_same_game(
     program_server: Popen[str], tmp_path: Path, servers: dict[str, str]

@@ -17,6 +17,8 @@ from testbed.room import ANA, BEN, Room, unsent
 from tests.engine.service.nights.playing import NIGHTLY, finish_night, list_table, run_nights, win
 from tests.system.upgrade.record import PAUSED_TG_CHAT_ID, SAMPLES
 
+pytestmark = pytest.mark.slow
+
 MINUTE_MS: Final = 60_000
 LEFT_MS: Final = 40 * MINUTE_MS
 

@@ -59,6 +59,7 @@ def samples(request: pytest.FixtureRequest) -> dict[str, Any]:
     return json.loads((SAMPLES / f"{request.param}.json").read_text())
 
 
+@pytest.mark.slow
 async def test_unsent_messages_from_previous_release_are_readable(
     upgraded: Services, samples: dict[str, Any]
 ) -> None:
@@ -107,6 +108,7 @@ _NIGHT: Final = (
 _STOPPED: Final = "UPDATE rounds SET stopper_id = winner_id"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("samples", ["0.24.0"], indirect=True)
 @pytest.mark.parametrize("changes", [[_NIGHT, _STOPPED]], ids=["night"])
 async def test_upgrade_continues_a_game_night_and_starts_no_reminder(upgraded: Services) -> None:
@@ -122,6 +124,7 @@ async def test_upgrade_continues_a_game_night_and_starts_no_reminder(upgraded: S
     assert (await room.messages(RoundOver))[-1].tonight.table == (NightWinner(1, "Ana", 1),)
 
 
+@pytest.mark.slow
 @on_sqlite
 @pytest.mark.parametrize("samples", ["0.25.0"], indirect=True)
 async def test_unsent_night_messages_keep_their_table_and_date(upgraded: Services) -> None:
@@ -132,6 +135,7 @@ async def test_unsent_night_messages_keep_their_table_and_date(upgraded: Service
     assert over.tonight.table == (NightWinner(1, "Ben", 2),)
 
 
+@pytest.mark.slow
 @on_sqlite
 async def test_optional_message_fields_keep_their_values(upgraded: Services) -> None:
     """A field that is read under the wrong name would silently get its default."""
@@ -157,6 +161,7 @@ async def test_deleteme_removes_the_name_from_old_outbox_rows(upgraded: Services
     assert (await room.messages(AdminAction))[0].name == NO_NAME
 
 
+@pytest.mark.slow
 @on_sqlite
 async def test_old_installation_record_still_identifies_the_bot(upgraded: Services) -> None:
     assert await upgraded.redis.exists(redis_keys.INSTALLATION)
@@ -165,6 +170,7 @@ async def test_old_installation_record_still_identifies_the_bot(upgraded: Servic
         await check_installation(settings, upgraded.database, upgraded.redis)
 
 
+@pytest.mark.slow
 @on_sqlite
 async def test_old_heartbeat_reports_its_scored_guesses(upgraded: Services) -> None:
     written_ms = min(record.written_ms for record in await read_records(upgraded.redis))
@@ -172,6 +178,7 @@ async def test_old_heartbeat_reports_its_scored_guesses(upgraded: Services) -> N
     assert processes.scored.total() == 3
 
 
+@pytest.mark.slow
 @on_sqlite
 async def test_old_delivery_handover_records_the_board(upgraded: Services) -> None:
     room = Room(upgraded, HANDOVER_TG_CHAT_ID)
@@ -184,6 +191,7 @@ async def test_old_delivery_handover_records_the_board(upgraded: Services) -> No
         await wait_until(is_recorded, "the board is recorded")
 
 
+@pytest.mark.slow
 @on_sqlite
 async def test_old_results_card_is_still_due_for_an_edit(upgraded: Services) -> None:
     room = await register_room(upgraded, Room(upgraded, HANDOVER_TG_CHAT_ID).location)

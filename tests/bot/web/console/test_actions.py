@@ -49,6 +49,7 @@ async def test_drain_keeps_what_arrives_after_its_confirmation_was_shown(
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("thread_id", "deleted_count"), [(0, 4), (7, 2)])
 async def test_drain_keeps_the_updates_of_other_topics(
     services: Services, client: AsyncClient, thread_id: int, deleted_count: int
@@ -96,6 +97,7 @@ async def test_drain_without_the_time_of_its_confirmation_deletes_nothing(
     assert await count_waiting(services, room_id) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("verb", "result"), [("delete dead", "Deleted"), ("redrive", "Requeued")])
 async def test_action_on_dead_letters_keeps_those_that_failed_after_its_confirmation(
     services: Services, client: AsyncClient, verb: str, result: str
@@ -116,6 +118,7 @@ async def test_action_on_dead_letters_keeps_those_that_failed_after_its_confirma
     assert len((await read_dead_by_room(services))[room_id]) == 1
 
 
+@pytest.mark.slow
 async def test_resume_applies_only_to_paused_rooms(services: Services, client: AsyncClient) -> None:
     room, room_id = await open_room(services, -1, "Chess")
     await open_room(services, -2, "Go")
@@ -235,6 +238,7 @@ async def test_pause_announces_an_attempt_to_notify_only_if_the_chat_is_reachabl
     assert "t be notified" in await read(client, "confirm", verb="pause", room=room_id)
 
 
+@pytest.mark.slow
 async def test_paused_room_is_not_listed_as_paused_once_it_is_blocked(
     services: Services, client: AsyncClient
 ) -> None:

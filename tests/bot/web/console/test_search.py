@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from httpx import AsyncClient
 from sqlalchemy import update
 
@@ -104,6 +105,7 @@ async def search_titles(services: Services, text: str) -> list[str]:
     return sorted(room.title for room in (await read_rooms(services, room_ids)).values())
 
 
+@pytest.mark.slow
 @on_both
 async def test_search_finds_other_spellings_and_only_those(services: Services) -> None:
     searches = {

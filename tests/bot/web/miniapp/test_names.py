@@ -13,6 +13,8 @@ from testbed.room import BEN, MIRA, Room
 from tests.bot.web.miniapp.playing import post_buttons, secret_buttons
 from tests.engine.service.deleting import press_delete
 
+pytestmark = pytest.mark.slow
+
 HIDE_BEN: dict[str, Callable[[Room], Awaitable[object]]] = {
     "ignored": lambda room: room.post("/ignore", replied_to=BEN),
     "muted": lambda room: record_mute(room.services, -1001, BEN.tg_user_id, None),

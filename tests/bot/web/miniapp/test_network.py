@@ -9,6 +9,8 @@ from testbed.servers.proxy import Proxy
 from testbed.waiting import wait_until
 from tests.bot.web.miniapp.playing import open_through, secret_buttons, submit
 
+pytestmark = pytest.mark.slow
+
 MAX_RETRY_MS = 19_000
 _NOTICE_MS = 5_000
 """How long a tip is shown. The first guess with a repeated emoji gets one."""

@@ -25,6 +25,8 @@ from tests.bot.web.miniapp.playing import win_rounds
 from tests.engine.service.deleting import press_delete
 from tests.support.browser import NARROW_PHONE
 
+pytestmark = pytest.mark.slow
+
 type PassTime = Callable[[int], None]
 
 BREAK_MS: Final = 10 * 60_000
@@ -82,7 +84,6 @@ async def test_player_follows_a_night_to_its_winner_without_a_tap(
     assert ana.errors == []
 
 
-@pytest.mark.slow
 async def test_result_stays_for_a_moment_if_the_break_is_skipped(
     room: Room, ana: MiniAppPlayer
 ) -> None:
@@ -96,7 +97,6 @@ async def test_result_stays_for_a_moment_if_the_break_is_skipped(
     await expect(ana.page.locator("body")).to_have_attribute("data-state", "open")
 
 
-@pytest.mark.slow
 async def test_next_round_waits_until_the_help_is_closed(room: Room, ana: MiniAppPlayer) -> None:
     await win_rounds(room, BEN)
     await see_table(ana, "1 Ben 1 win")
@@ -108,7 +108,6 @@ async def test_next_round_waits_until_the_help_is_closed(room: Room, ana: MiniAp
     await expect(ana.page.locator("body")).to_have_attribute("data-state", "open")
 
 
-@pytest.mark.slow
 async def test_break_says_what_comes_next_after_a_reload_and_in_pauses(
     room: Room, ana: MiniAppPlayer, pass_time: PassTime
 ) -> None:
@@ -132,7 +131,6 @@ async def test_break_says_what_comes_next_after_a_reload_and_in_pauses(
     await ana.see("Pick 4 emoji")
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("quick_reloads")
 async def test_night_ends_on_time_in_a_break_and_its_result_expires(
     room: Room, ana: MiniAppPlayer, pass_time: PassTime
@@ -148,7 +146,6 @@ async def test_night_ends_on_time_in_a_break_and_its_result_expires(
     await expect(ana.page.locator("#night-line")).to_be_hidden()
 
 
-@pytest.mark.slow
 async def test_round_that_outlasts_the_night_names_the_winner_in_its_header(
     room: Room, ana: MiniAppPlayer, pass_time: PassTime
 ) -> None:
@@ -161,7 +158,6 @@ async def test_round_that_outlasts_the_night_names_the_winner_in_its_header(
     await expect(ana.page.locator("#keyboard")).to_be_visible()
 
 
-@pytest.mark.slow
 async def test_winner_stays_on_screen_when_an_ordinary_round_begins(
     room: Room, ana: MiniAppPlayer
 ) -> None:
@@ -173,7 +169,6 @@ async def test_winner_stays_on_screen_when_an_ordinary_round_begins(
     await see_table(ana, "1 Ben 1 win")
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("quick_reloads")
 @pytest.mark.parametrize("how", ["ignored", "deleted"])
 async def test_hidden_winner_who_missed_the_last_round_leaves_an_open_table(
@@ -188,7 +183,6 @@ async def test_hidden_winner_who_missed_the_last_round_leaves_an_open_table(
     assert "Ben" not in await ana.page.locator("body").inner_html()
 
 
-@pytest.mark.slow
 async def test_tie_of_twelve_lists_eleven_names_as_text(room: Room, ana: MiniAppPlayer) -> None:
     names = [f"<i>{{name}}$& {number}" for number in range(12)]
     await win_rounds(room, *(Account(100 + number, name) for number, name in enumerate(names)))
@@ -198,7 +192,6 @@ async def test_tie_of_twelve_lists_eleven_names_as_text(room: Room, ana: MiniApp
     await see_table(ana, *(f"1 {name} 1 win" for name in listed), "and 1 more")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("language", ["es", "pt-br", "ru", "ar", "id"])
 async def test_night_is_translated(
     room: Room, address: str, browser: Browser, language: str

@@ -27,6 +27,7 @@ async def win_and_start_next_round(room: Room) -> None:
     await room.post("/newgame", BEN)
 
 
+@pytest.mark.slow
 async def test_second_tap_on_the_winning_guess_keeps_the_result(
     room: Room, network: Proxy, browser: Browser
 ) -> None:
@@ -43,6 +44,7 @@ async def test_second_tap_on_the_winning_guess_keeps_the_result(
     await ana.see("Find 4 different emoji")
 
 
+@pytest.mark.slow
 async def test_player_who_reconnects_after_the_next_round_began_sees_the_result(
     room: Room, network: Proxy, browser: Browser
 ) -> None:
@@ -61,6 +63,7 @@ async def test_player_who_reconnects_after_the_next_round_began_sees_the_result(
     assert ana.errors == []
 
 
+@pytest.mark.slow
 async def test_result_is_shown_if_the_next_round_begins_between_two_updates(
     room: Room, address: str, browser: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -71,6 +74,7 @@ async def test_result_is_shown_if_the_next_round_begins_between_two_updates(
     await ana.see(JOIN)
 
 
+@pytest.mark.slow
 async def test_invitation_to_join_goes_when_that_round_ends(
     room: Room, address: str, browser: Browser
 ) -> None:
@@ -95,6 +99,7 @@ async def test_stream_sends_no_result_of_another_room(room: Room, address: str) 
     assert client.states[0]["round"]["id"] == (await room.round()).id
 
 
+@pytest.mark.slow
 async def test_today_link_ends_a_private_round_and_opens_the_daily_puzzle(
     chat: Room, network: Proxy, browser: Browser
 ) -> None:
@@ -105,6 +110,7 @@ async def test_today_link_ends_a_private_round_and_opens_the_daily_puzzle(
     assert [over.reason for over in await chat.messages(RoundOver)] == ["ended"]
 
 
+@pytest.mark.slow
 async def test_today_link_shows_a_finished_daily_puzzle_and_keeps_the_private_round(
     chat: Room, network: Proxy, browser: Browser
 ) -> None:
@@ -120,6 +126,7 @@ async def test_today_link_shows_a_finished_daily_puzzle_and_keeps_the_private_ro
     assert not await chat.is_over()
 
 
+@pytest.mark.slow
 async def test_invitation_on_a_daily_result_goes_when_that_round_ends(
     chat: Room, network: Proxy, browser: Browser
 ) -> None:

@@ -61,6 +61,7 @@ async def test_oldest_guesses_of_all_topics_go_first_and_other_chats_keep_theirs
     assert await list_job_ids(services) == before[:100] + before[-100:]
 
 
+@pytest.mark.slow
 async def test_rooms_of_abandoned_topics_are_deleted_after_their_rounds(
     services: Services, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -76,6 +77,7 @@ async def test_rooms_of_abandoned_topics_are_deleted_after_their_rounds(
     assert await count_rows(services, rooms) <= 12
 
 
+@pytest.mark.slow
 async def test_trimmed_open_round_keeps_its_board_and_totals_and_can_be_won(room: Room) -> None:
     await room.post("/newgame")
     await flood(room, 130)
@@ -103,6 +105,7 @@ async def test_late_guesses_count_towards_the_quota(room: Room) -> None:
     assert await count_rows(room.services, guesses) == 100
 
 
+@pytest.mark.slow
 async def test_daily_puzzle_keeps_its_attempts(services: Services) -> None:
     private = Room(services, ANA.tg_user_id, is_private=True)
     await private.post("/today")
@@ -127,6 +130,7 @@ async def test_running_task_notices_a_chat_that_exceeds_its_quota_later(room: Ro
     assert await count_rows(room.services, guesses) == 100
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("quota", "limit"), [("MAX_ROUNDS", 10), ("MAX_STANDINGS", 20)])
 async def test_oldest_rounds_are_deleted_without_changing_wins_or_stars(
     room: Room, monkeypatch: pytest.MonkeyPatch, quota: str, limit: int
@@ -149,6 +153,7 @@ async def test_oldest_rounds_are_deleted_without_changing_wins_or_stars(
     assert (await room.round()).number == 12
 
 
+@pytest.mark.slow
 async def test_daily_puzzles_and_open_rounds_outlive_newer_rounds(
     services: Services, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -129,6 +129,7 @@ async def test_quiet_room_is_scored_before_a_busy_room_that_guessed_earlier(room
     assert room_ids == [(await quiet.round()).room_id]
 
 
+@pytest.mark.slow
 @on_both
 async def test_large_batch_writes_three_replies_that_hold_every_result(room: Room) -> None:
     await room.post("/newgame")

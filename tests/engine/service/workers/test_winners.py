@@ -75,6 +75,7 @@ async def test_earlier_guesses_of_others_count_and_later_ones_do_not(room: Room)
     assert await list_late_players(room) == ["Mira"]
 
 
+@pytest.mark.slow
 @on_both
 async def test_simultaneous_wins_share_their_transactions(services: Services) -> None:
     rooms = [Room(services, -number) for number in range(1, 21)]

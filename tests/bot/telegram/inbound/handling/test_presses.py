@@ -16,6 +16,8 @@ from testbed.waiting import wait_until
 from tests.bot.running import RunBot, choose_public_address, wait_until_idle
 from tests.support.bugs import capture_logs
 
+pytestmark = pytest.mark.slow_variants
+
 
 async def choose_wrong_guess(bot: Settings, chat: Chat) -> list[str]:
     """Choose a guess that gets points and doesn't win, whatever the secret is."""

@@ -31,6 +31,8 @@ from tests.bot.telegram.inbound.entry import (
 from tests.support.bugs import capture_logs
 from tests.support.tasks import running
 
+pytestmark = pytest.mark.slow_variants
+
 GUESS: Final = "🍎🍌🍇🍓"
 SECOND: Final = 1_800_000_000
 

@@ -38,6 +38,8 @@ from tests.bot.running import (
 from tests.support.tasks import running
 from tests.testbed.fake_telegram.client import connect
 
+pytestmark = pytest.mark.slow_variants
+
 
 @pytest.fixture(autouse=True)
 def frequent_checks(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -103,6 +105,7 @@ async def test_second_installation_exits_before_it_changes_anything(
         await assert_answers(group)
 
 
+@pytest.mark.slow
 async def test_second_poller_exits_even_if_startup_check_misses_the_conflict(
     run_bot: RunBot,
     services: Services,
@@ -120,6 +123,7 @@ async def test_second_poller_exits_even_if_startup_check_misses_the_conflict(
         await assert_answers(group)
 
 
+@pytest.mark.slow
 async def test_suggested_command_takes_over_webhook_of_another_installation(
     program_server: Popen[str], run_bot: RunBot, other_program: Bot, group: Chat, tmp_path: Path
 ) -> None:
@@ -151,6 +155,7 @@ async def test_worker_does_not_change_bot_settings_of_another_installation(
     assert telegram.reads_all
 
 
+@pytest.mark.slow
 async def test_own_webhook_is_recognized_at_any_address_after_redis_lost_its_data(
     run_bot: RunBot, redis: Redis, group: Chat
 ) -> None:
@@ -160,6 +165,7 @@ async def test_own_webhook_is_recognized_at_any_address_after_redis_lost_its_dat
             await assert_answers(group)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old_mode", "new_mode"),
     [("polling", "webhook"), ("webhook", "polling"), ("webhook", "webhook")],
@@ -301,6 +307,7 @@ async def test_repeated_deploys_and_rollbacks_do_not_stop_the_remaining_process(
         update_mode.record_change()
 
 
+@pytest.mark.slow
 async def test_polling_standby_serves_mini_app_and_webhook_requests_meant_for_its_peer(
     run_bot: RunBot, redis_url: str, group: Chat, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -317,6 +324,7 @@ async def test_polling_standby_serves_mini_app_and_webhook_requests_meant_for_it
             assert "<title>Codemojex" in (await http.get(address["public_url"])).text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("round_trip_ms", [0, 100])
 async def test_startup_check_detects_a_poller_that_is_receiving_updates(
     run_bot: RunBot,

@@ -48,6 +48,8 @@ from tests.support.databases import lock_table, on_postgres
 from tests.support.services import PassTime
 from tests.support.tasks import running
 
+pytestmark = pytest.mark.slow_variants
+
 LARGE_BATCH = DEFAULT_CAPACITY.large_batch
 
 
@@ -183,6 +185,7 @@ async def test_any_process_routes_abandoned_batch_while_telegram_is_unreachable(
         assert await wait_until(services.guesses.count_jobs, "it is routed") == len(batch)
 
 
+@pytest.mark.slow
 @on_postgres
 async def test_stopping_leader_empties_the_journal_even_if_routing_had_failed(
     services: Services, playing: Room, group: Chat, telegram: FakeTelegram, redis: Redis
@@ -228,6 +231,7 @@ async def test_former_leader_neither_overwrites_nor_deletes_the_batch_of_its_suc
     assert await redis.hgetall(JOURNAL) == of_successor
 
 
+@pytest.mark.slow
 async def test_full_redis_postpones_new_batches_and_keeps_the_saved_one(
     inbox: Inbox, playing: Room, redis: Redis, batch: list[Json], group: Chat
 ) -> None:
@@ -242,6 +246,7 @@ async def test_full_redis_postpones_new_batches_and_keeps_the_saved_one(
     assert await list_scored(playing.services) == list_message_ids([*batch, *newer])
 
 
+@pytest.mark.slow
 @on_postgres
 async def test_batch_is_retried_after_redis_fails_during_routing(
     inbox: Inbox, services: Services, redis: Redis, batch: list[Json]
@@ -255,6 +260,7 @@ async def test_batch_is_retried_after_redis_fails_during_routing(
     assert await score_all(services) == len(batch)
 
 
+@pytest.mark.slow
 @on_postgres
 async def test_batch_stays_in_the_journal_while_the_database_hangs(
     inbox: Inbox, services: Services, batch: list[Json]
@@ -342,6 +348,7 @@ async def test_replayed_guess_counts_if_it_was_polled_before_the_deadline(
     assert (await playing.round()).guess_count == len(batch)
 
 
+@pytest.mark.slow
 @on_postgres
 async def test_guess_is_timestamped_before_it_waits_for_the_previous_batch(
     inbox: Inbox, playing: Room, batch: list[Json], group: Chat, pass_time: PassTime
@@ -356,6 +363,7 @@ async def test_guess_is_timestamped_before_it_waits_for_the_previous_batch(
     assert await score_all(playing.services) == len(batch) + 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("prefix", ["", "/g "])
 async def test_replayed_guess_never_counts_in_a_later_round_even_if_redelivered(
     inbox: Inbox, playing: Room, group: Chat, pass_time: PassTime, prefix: str

@@ -46,7 +46,7 @@ in_each_ordered_way = pytest.mark.parametrize(
         ("webhook", "renamed"),
     ],
 )
-pytestmark = pytest.mark.usefixtures("no_chat_limits")
+pytestmark = [pytest.mark.usefixtures("no_chat_limits"), pytest.mark.slow_variants]
 
 
 async def send_code(playing: Room, chat: Chat, user: User, way: str = "typed") -> None:

@@ -24,6 +24,8 @@ from tests.bot.telegram.inbound.entry import build_tapped_guess, build_updates, 
 from tests.support.bugs import capture_logs
 from tests.support.databases import on_both
 
+pytestmark = pytest.mark.slow_variants
+
 
 @on_both
 @pytest.mark.parametrize("table", ["rounds", "players"])

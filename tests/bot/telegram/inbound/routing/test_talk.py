@@ -10,6 +10,8 @@ from testbed.room import Room, score_all
 from tests.bot.telegram.inbound.entry import build_updates, handle_all
 from tests.support.databases import on_both
 
+pytestmark = pytest.mark.slow_variants
+
 
 @on_both
 async def test_correct_guess_inside_a_sentence_wins_and_later_duplicate_is_rejected(
