@@ -202,17 +202,19 @@ async def test_50000_updates_of_every_kind_are_all_handled(
         return await room.is_over() or await is_paused(room)
 
     async with run_bot():
-        await wait_for_guesses(services, telegram, 40 * 50 * 7 + 10)
         for chat in chats:
             await wait_until(lambda chat=chat: has_ended(chat), "the round ends", _TIMEOUT_MS, 100)
         private = telegram.private(ana)
         await private.send(ana, "/newgame")
-        await private.wait_for("Round 1")
-    for chat, texts in endings.items():
-        round_ = await Room(services, chat.id).round()
-        assert (round_.winner_id is not None) == (texts == ["code"])
-        assert round_.is_ended_early == ("/endgame" in texts)
-        assert round_.is_timer_paused == ("/pause" in texts)
+        await private.wait_for("Round 1", timeout_ms=_TIMEOUT_MS)
+        for chat, texts in endings.items():
+            round_ = await Room(services, chat.id).round()
+            assert (round_.winner_id is not None) == (texts == ["code"])
+            assert round_.is_ended_early == ("/endgame" in texts)
+            assert round_.is_timer_paused == ("/pause" in texts)
+            if "/pause" in texts:  # on a busy machine, it overtakes guesses, which then wait
+                await chat.send(ana, "/resume")
+        await wait_for_guesses(services, telegram, 40 * 50 * 7 + 10)
     assert await count_rows(services, guesses) == 40 * 50 * 7 + 10
 
 
