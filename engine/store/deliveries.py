@@ -28,7 +28,7 @@ class Receipt(NamedTuple):
 
     @property
     def swaps_board(self) -> bool:
-        """Whether the call has posted or removed the room's board."""
+        """Whether the Bot API call has posted or removed the room's board."""
         return self.board != self.room.board
 
 
