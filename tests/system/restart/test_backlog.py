@@ -8,6 +8,7 @@ from itertools import cycle, permutations
 import pytest
 from sqlalchemy import select
 
+from engine.game.days import HOUR_MS
 from engine.game.model import Round
 from engine.service.core.context import Services
 from engine.service.workers.timers import build_watermark
@@ -176,9 +177,19 @@ async def send_every_kind(chat: Chat, round_: Round, people: Iterator[User], com
 
 
 async def test_50000_updates_of_every_kind_are_all_handled(
-    services: Services, telegram: FakeTelegram, run_bot: RunBot, ana: User, ben: User
+    services: Services,
+    telegram: FakeTelegram,
+    run_bot: RunBot,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    ana: User,
+    ben: User,
 ) -> None:
     """Each chat ends in one of four ways, and its round expires while the bot is down."""
+    # A slow machine needs longer than Telegram keeps a press. The bot dates presses by that
+    # lifetime, so both sides must assume the same.
+    monkeypatch.setattr("testbed.fake_telegram.updates._PRESS_LIFETIME_MS", HOUR_MS)
+    monkeypatch.setattr("bot.telegram.inbound.routing.stream.PRESS_LIFETIME_MS", HOUR_MS)
     telegram.updates.allow(["message", "callback_query", "chat_member"])
     chats = [telegram.supergroup("Room", ana, ben) for _ in range(40)]
     playing = {chat: await open_round(services, chat) for chat in chats}
@@ -194,8 +205,6 @@ async def test_50000_updates_of_every_kind_are_all_handled(
         await expire(services, playing[chat], ago_s=5)
     assert len(telegram.updates) > 50_000
     backdate(telegram, 140, 10)
-    for expiries in telegram.updates._expiries_by_kind.values():
-        expiries.clear()  # a slow machine may need longer than Telegram keeps a press
 
     async def has_ended(chat: Chat) -> bool:
         room = Room(services, chat.id)
