@@ -2,6 +2,7 @@
 
 import random
 from collections.abc import AsyncIterator, Callable, Iterator
+from unittest.mock import AsyncMock
 
 import pytest
 from sqlalchemy import Engine, event
@@ -52,6 +53,12 @@ def pass_time(services: Services, monkeypatch: pytest.MonkeyPatch) -> Callable[[
 
     monkeypatch.setattr(services.clock, "now_ms", lambda: now_ms() + passed_ms)
     return pass_
+
+
+@pytest.fixture
+def lasting_queue_pause(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let ``pause_queue`` hold the guesses. Workers would lift a pause that isn't in SQL."""
+    monkeypatch.setattr("engine.service.workers.maintenance.sync_global_pause", AsyncMock())
 
 
 @pytest.fixture

@@ -183,6 +183,7 @@ async def guess_together(
     return guesses
 
 
+@pytest.mark.usefixtures("lasting_queue_pause")
 async def test_board_lists_twelve_guesses_from_one_batch(
     bot: Settings, redis: Redis, group: Chat, ben: User
 ) -> None:
@@ -192,6 +193,7 @@ async def test_board_lists_twelve_guesses_from_one_batch(
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("lasting_queue_pause")
 async def test_board_summary_counts_every_guess_and_player_of_several_batches(
     bot: Settings, redis: Redis, group: Chat
 ) -> None:

@@ -29,6 +29,7 @@ def find_saved_label(player: MiniAppPlayer) -> Locator:
 
 @on_round_and_daily
 @pytest.mark.parametrize("pause", ["/pause", "/pause 5", "operator"])
+@pytest.mark.usefixtures("lasting_queue_pause")
 async def test_guess_that_a_pause_holds_is_shown_as_saved(
     room: Room, address: str, browser: Browser, *, start: str, guess: tuple[int, ...], pause: str
 ) -> None:
