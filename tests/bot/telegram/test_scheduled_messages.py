@@ -337,6 +337,19 @@ async def test_delayed_calls_of_two_nights_ring_once(
 
 
 @pytest.mark.usefixtures("bot")
+@pytest.mark.parametrize("commands", [["/pause"], ["/pause 5"], ["/pause", "/resume"]], ids=str)
+async def test_delayed_call_says_whether_the_game_is_paused(
+    services: Services, group: Chat, ana: User, commands: list[str]
+) -> None:
+    async with hold_messages(group.telegram, services.redis):
+        for command in ["/gamenight", *commands]:
+            await group.send(ana, command)
+            await wait_until_idle(group.telegram, services.redis)
+    call = await group.wait_for("Game night has begun")
+    assert ("The game stays paused" in call.text) == ("/resume" not in commands)
+
+
+@pytest.mark.usefixtures("bot")
 async def test_greeting_and_adminhelp_name_game_night(group: Chat) -> None:
     await group.set_status(group.telegram.bot, "member")
     assert "game night" in (await group.wait_for("Welcome")).text
