@@ -8,9 +8,10 @@ from bot.settings import Settings
 from bot.telegram.outbound import card_editor
 from engine.game.model import ChatLocation
 from engine.service.core.context import Services
+from engine.service.operators.actions import set_room_pause
 from engine.service.operators.blocks import set_block
 from testbed.fake_telegram import Chat, FakeTelegram, User
-from testbed.room import OLGA
+from testbed.room import OLGA, Room
 from testbed.rounds import live_boards, read_round, start_round
 from testbed.waiting import wait_until
 from tests.bot.running import RunBot, wait_until_idle
@@ -346,7 +347,20 @@ async def test_delayed_call_says_whether_the_game_is_paused(
             await group.send(ana, command)
             await wait_until_idle(group.telegram, services.redis)
     call = await group.wait_for("Game night has begun")
-    assert ("The game stays paused" in call.text) == ("/resume" not in commands)
+    assert ("paused the game until" in call.text) == ("/resume" not in commands)
+
+
+@pytest.mark.usefixtures("bot")
+async def test_delayed_call_names_a_pause_by_an_operator(
+    services: Services, group: Chat, ana: User
+) -> None:
+    async with hold_messages(group.telegram, services.redis):
+        await group.send(ana, "/gamenight")
+        await wait_until_idle(group.telegram, services.redis)
+        room_id = (await Room(services, group.id).round()).room_id
+        await set_room_pause(services, OLGA, room_id, is_paused=True)
+    call = await group.wait_for("Game night has begun")
+    assert "The bot's team paused the game" in call.text
 
 
 @pytest.mark.usefixtures("bot")
