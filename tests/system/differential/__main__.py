@@ -107,7 +107,20 @@ async def _play_evening(installation: Installation, tables: Sequence[Table]) -> 
         await _stagger(select(timing), 1, Table.play)
     await installation.start("bot")
     await late
-    await asyncio.sleep(_SETTLE_S)
+    await _wait_for_last_reply(tables)
+
+
+async def _wait_for_last_reply(tables: Sequence[Table]) -> None:
+    """Wait until no step has got a reply for ``_SETTLE_S``. Some steps never get one."""
+
+    def count_replies() -> int:
+        return sum(len(table.read_latencies_s()) for table in tables)
+
+    while True:
+        count = count_replies()
+        await asyncio.sleep(_SETTLE_S)
+        if count_replies() == count:
+            return
 
 
 async def _observe(
